@@ -62,8 +62,12 @@ def warnings() -> list[str]:
 
 
 def _remedy(interface: str) -> str:
-    path = shlex.quote(f"/etc/sysctl.d/90-ringipam-{interface}.conf")
+    path = shlex.quote(str(settings_file(interface)))
     return f"echo {shlex.quote(f'{setting(interface)}=2')} > {path} && sysctl -p {path}"
+
+
+def settings_file(interface: str) -> Path:
+    return Path(f"/etc/sysctl.d/90-ringipam-{interface}.conf")
 
 
 def setting(interface: str) -> str:

@@ -30,7 +30,7 @@ def add_commands(commands: Commands) -> None:
         argument("--block", "LEN", "the prefix length of the block (24, or more in a small range)", type=int),
         argument("--pool", "NAME", "take the block from this pool of the address plan", default=""),
         flag("--ipv6", "add a block of IPv6 to that of IPv4"),
-        argument("--mtu", "BYTES", "of the containers (that of this host's way out)", type=int),
+        argument("--mtu", "BYTES", "the MTU of containers (that of the default route)", type=checked(_check_mtu, int)),
         TIMEOUT,
         socket,
         JSON,
@@ -43,6 +43,11 @@ def add_commands(commands: Commands) -> None:
 def _check_name(name: str) -> None:
     if not NAME.fullmatch(name):
         raise RequestError(f"a network's name has up to 128 letters, digits, dots, dashes and underscores: {name!r}")
+
+
+def _check_mtu(mtu: int) -> None:
+    if not 68 <= mtu <= 65_535:
+        raise RequestError(f"an MTU is a number from 68 to 65535, not {mtu}")
 
 
 def _create(options: Namespace) -> None:

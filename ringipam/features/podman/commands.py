@@ -15,8 +15,10 @@ from ringipam.errors import NotFoundError, RequestError, RingIpamError
 from ringipam.features.podman import program
 from ringipam.features.podman.networks import DAEMON_LABEL, DIRECTORY, HOLDER, Network, stored
 from ringipam.features.podman.program import podman
+from ringipam.kernel import advertisements
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import ELSEWHERE, mtu_towards
 from ringipam.model.address import Cidr, block_length, parse_cidr
 from ringipam.model.lease import BLOCK, RETURNED_BY, Lease
 from ringipam.terminal.output import print_answer, warn
@@ -41,24 +43,34 @@ def create(options: Namespace) -> None:
         blocks.release_unused()  # of an interrupted command with other options
     shown = [str(subnet) for subnet in subnets]
     state = "created the Podman network {} with {}" if is_new else "the Podman network {} exists, with {}"
-    result = {"network": options.name, "subnets": shown, "changed": is_new}
+    warnings = advertisements.warnings() if any(one.family == 6 for one in subnets) else []
+    result = {"network": options.name, "subnets": shown, "changed": is_new, "warnings": warnings}
     print_answer(options, result, state.format(options.name, " and ".join(shown)))
+    for text in () if options.json else warnings:
+        warn(f"warning: {text}")
 
 
 def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
     earlier = blocks.leases()
     try:
         subnets = blocks.lease_new()
-        mtu = ("--opt", f"mtu={options.mtu}") if options.mtu else ()
+        settings = [*(f"--subnet={subnet}" for subnet in subnets), f"--label={DAEMON_LABEL}={blocks.socket}"]
+        if mtu := options.mtu or _mtu_of_the_way_out(subnets):
+            settings.append(f"--opt=mtu={mtu}")
         waits_for("Podman")
-        named = (f"--subnet={subnet}" for subnet in subnets)
-        podman("network", "create", *named, *mtu, "--label", f"{DAEMON_LABEL}={blocks.socket}", options.name)
+        podman("network", "create", *settings, options.name)
     except RingIpamError:
         with suppress(RingIpamError):
             if options.name not in [one.name for one in _networks()]:  # so Podman never had these blocks from us
                 blocks.release(lease for lease in blocks.leases() if lease not in earlier)
         raise
     return subnets
+
+
+def _mtu_of_the_way_out(subnets: list[Cidr]) -> int | None:
+    """Older releases of netavark take 1,500 whatever the host has."""
+    with Netlink() as netlink:
+        return min(filter(None, (mtu_towards(netlink, ELSEWHERE[one.family]) for one in subnets)), default=None)
 
 
 def remove(options: Namespace) -> None:

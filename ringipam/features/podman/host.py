@@ -37,8 +37,9 @@ async def warnings(host: Host) -> list[str]:
         name = network.name
         leases = (await answer_to(host.node, Leases(HOLDER + name, own=True))).leases
         if (blocks := network.unleased(list(leases))) and network in stored():  # it may have been removed meanwhile
+            subnets = " and ".join(map(str, blocks))
             found.append(
-                f"the Podman network {name} has no lease for {' and '.join(map(str, blocks))}, so others can get its"
+                f"the Podman network {name} has no lease for {subnets}, so others can get its"
                 f" addresses: `ringipam podman create {name}` leases that again, `ringipam podman remove {name}`"
                 " removes the network"
             )

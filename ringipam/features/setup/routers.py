@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from pathlib import Path
 
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import Record, Step
-from ringipam.kernel.advertisements import SETTINGS, endangered, setting
+from ringipam.kernel.advertisements import SETTINGS, endangered, setting, settings_file
 
 HEADER = "# Written by `ringipam setup`. It keeps the IPv6 default route when this host forwards packets.\n"
 
@@ -16,9 +15,7 @@ HEADER = "# Written by `ringipam setup`. It keeps the IPv6 default route when th
 def protections(record: Record) -> Iterator[Step]:
     def protect(interface: str) -> None:
         record.advertised = [*dict.fromkeys([*record.advertised, interface])]
-        record.write(
-            Path(f"/etc/sysctl.d/90-ringipam-{interface}.conf"), f"{HEADER}{setting(interface)} = 2\n".encode()
-        )
+        record.write(settings_file(interface), f"{HEADER}{setting(interface)} = 2\n".encode())
         (SETTINGS / interface / "accept_ra").write_text("2")
 
     for interface in endangered():

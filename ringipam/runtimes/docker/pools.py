@@ -14,7 +14,16 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from ringipam.errors import OutOfRangeError, RequestError
-from ringipam.model.address import Cidr, Range, address_text, enclosing, family_of, parse_cidr, parse_subnet
+from ringipam.model.address import (
+    Cidr,
+    Range,
+    address_text,
+    block_length,
+    enclosing,
+    family_of,
+    parse_cidr,
+    parse_subnet,
+)
 from ringipam.model.lease import gateway_id
 
 Text = Annotated[str, Meta(max_length=256)]
@@ -27,8 +36,6 @@ PREFIX_OPTIONS = {4: "ringipam.prefix-len", 6: "ringipam.prefix-len6"}
 POOL_OPTIONS = {4: "pool", 6: "pool6"}
 """Options that name a pool of the address plan, whose subnet the network gets."""
 ANY = {"0.0.0.0": 4, "::": 6}
-PREFIX_LENS = {4: (24, 4), 6: (64, 8)}
-"""By family: the default prefix length of such a block, and N: a small range is divided into 2 ** N blocks instead."""
 PARTS_BITS = 5
 """If Docker refuses a block, the next one comes from another of 2 ** PARTS_BITS parts of the range."""
 POOL_ID = re.compile(
@@ -160,10 +167,9 @@ def blocks_wanted(request: PoolRequest, ranges: Sequence[Cidr]) -> list[tuple[Ci
         raise RequestError(
             f"the cluster has no IPv{family} range; its ranges are {' and '.join(map(str, ranges)) or 'not known yet'}"
         )
-    usual, bits = PREFIX_LENS[family]
     text = (request.options or {}).get(PREFIX_OPTIONS[family])
     if text is None:
-        return [(whole, min(max(usual, whole.prefix_len + bits), whole.bits - 2)) for whole in found]
+        return [(whole, block_length(whole)) for whole in found]
     asked = int(text) if re.fullmatch(r"[0-9]{1,3}", text) else -1
     fitting = [(whole, asked) for whole in found if whole.prefix_len <= asked <= whole.bits - 2]
     if not fitting:

@@ -82,7 +82,7 @@ def test_containers_of_two_hosts_reach_each_other_and_a_host_leaves_only_without
 def test_a_block_stays_leased_while_podman_has_it_and_is_leased_again_if_it_is_lost(machine: Machine) -> None:
     podman = prepared(machine)
     made = does(machine, "create", "web", "--ipv6", "--block", "26", "--mtu", "1400")
-    assert made == {"network": "web", "subnets": ["10.32.0.0/26", "fd00:32::/64"], "changed": True}
+    assert made == {"network": "web", "subnets": ["10.32.0.0/26", "fd00:32::/64"], "changed": True, "warnings": []}
     assert does(machine, "create", "web") == made | {"changed": False}
     assert json.loads(podman("network", "inspect", "web"))[0]["options"]["mtu"] == "1400"
 
@@ -96,7 +96,9 @@ def test_a_block_stays_leased_while_podman_has_it_and_is_leased_again_if_it_is_l
 
     podman("network", "rm", "web")
     podman("network", "create", "--subnet", "10.32.0.0/27", "mine")
+    machine.run("ip", "route", "add", "default", "via", "192.168.77.254", "mtu", "1450")
     assert does(machine, "create", "db")["subnets"] == ["10.32.1.0/24"]
+    assert json.loads(podman("network", "inspect", "db"))[0]["options"]["mtu"] == "1450"
     machine.run("ip", "address", "add", "fd00:32::1/64", "dev", "lo")
     assert "the Podman network mine uses 10.32.0.0/26" in refuses(machine, "remove", "web")
     podman("network", "rm", "mine")

@@ -33,6 +33,8 @@ rm -rf /etc/ringipam /etc/resolv.conf /etc/docker /etc/cni
 for program in /usr/bin /usr/sbin /usr/local/bin; do for name in dockerd containerd crio podman; do
     [ ! -e $program/$name ] || mount --bind /dev/null $program/$name
 done; done
+# userdel refuses while any process has the user's number, also one of another test.
+printf 'SYS_UID_MIN %s\\nSYS_UID_MAX %s\\n' $((100000 + $$)) $((100000 + $$)) >> /etc/login.defs
 hostname "$0"
 echo ready; exec sleep 600
 """
