@@ -24,7 +24,10 @@ settings.load_profile("suite")
 gc.set_threshold(100_000, 20, 20)
 
 LONG = tomllib.loads((Path(__file__).parent / "long.toml").read_text())
-BEYOND_CI = "sim/", "shell/", "fuzz/", "benchmarks/", "test_codec.py", "features/virtual/test_explore_leases.py"
+BEYOND_CI = (
+    *("sim/", "shell/", "fuzz/", "benchmarks/", "test_codec.py", "features/virtual/test_explore_leases.py"),
+    "packages/test_first_day.py",
+)
 """The long tests of these do not fit into the 40 minutes of CI on a slow machine."""
 NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
 

@@ -16,7 +16,7 @@ from ringipam.cli import build_parser
 ROOT = Path(__file__).parents[1]
 
 
-@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing")
+@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "podman")
 def test_the_reference_of_the_command_line_is_current() -> None:
     if cli_page.PAGE.read_text() != cli_page.current():
         pytest.fail(f"docs/cli.md differs from the help texts: run `{cli_page.COMMAND}`", pytrace=False)

@@ -59,7 +59,7 @@ def test_every_warning_has_an_entry() -> None:
         pytest.fail(f"{PAGE} lacks {len(lacking)}; add there:\n\n{to_paste(lacking)}", pytrace=False)
 
 
-@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "setup")
+@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "setup", "podman")
 def test_no_entry_is_of_a_message_that_is_gone() -> None:
     gone = entries(PAGE.read_text()).keys() - texts()
 
