@@ -19,12 +19,15 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from itertools import takewhile
 
 from ringipam.model.address import Cidr
 
 PREFIX = "RINGIPAM-"
 """Of the names of our chains. Each daemon of a host has its own ones, named after its port."""
+ENDS = "", "-TO"
+"""Each chain that we call has a second one, for the destinations."""
 PROGRAMS = {4: "iptables", 6: "ip6tables"}
 HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING"}
 """Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28."""
@@ -62,10 +65,10 @@ def admit(
         inside, known = ([one for one in ones if one.family == family] for ones in (ranges, [*ranges, *hosts]))
         if not inside or shutil.which(program) is None:
             continue
-        for table, hook in HOOKS.items():
+        for table in HOOKS:
             if table != "filter" and not devices and written.get((program, table)) == {}:
                 continue
-            listed = _Table(program, table, only="" if table == "filter" else hook)
+            listed = _Table(program, table)
             chains: Chains = {}
             if devices and (table != "raw" or listed.rules):
                 chains |= _between_hosts(first, table, inside, known, devices)
@@ -86,10 +89,10 @@ def withdraw() -> None:
     for program in filter(shutil.which, PROGRAMS.values()):
         for table in HOOKS:
             listed = _Table(program, table)
-            if chains := [name for name in listed.chains if name.startswith(PREFIX)]:
-                others = [rule for rule in listed.rules if not rule.startswith(PREFIX)]
-                calls = [f"-D {rule}" for rule in others if _target(rule).startswith(PREFIX)]
-                listed.change([*calls, *(f"{verb} {chain}" for verb in ("-F", "-X") for chain in chains)])
+            calls = [rule for rule in listed.rules if _target(rule).startswith(PREFIX)]
+            if chains := listed.our_chains() or [name + end for name in set(map(_target, calls)) for end in ENDS]:
+                removed = (f"{verb} {chain}" for verb in ("-F", "-X") for chain in chains)
+                listed.change([*(f"-D {call}" for call in calls), *removed])
 
 
 def _between_hosts(name: str, table: str, inside: list[Cidr], known: list[Cidr], devices: Sequence[str]) -> Chains:
@@ -125,19 +128,27 @@ def _past_the_policy(name: str, inside: list[Cidr], bridges: Iterable[str]) -> C
 
 
 class _Table:
-    """A table as it is now, or `only` one of its chains. Each rule is `CHAIN …`, as in commands."""
+    """The chains of a table in which we may have calls, as they are now. Each rule is `CHAIN …`, as in commands.
 
-    def __init__(self, program: str, name: str, only: str = "") -> None:
+    iptables-nft refuses to list a whole table if any chain has a rule that only `nft` can express.
+    """
+
+    def __init__(self, program: str, name: str) -> None:
         self._program, self._name, self._hook = program, name, HOOKS[name]
-        try:
-            lines = output_of(program, WAIT, "-t", name, "-S", *only.split()).splitlines()
-        except OSError:
-            if name != "raw":  # a kernel may lack this one
-                raise
-            lines = []
+        lines = self._list(self._hook, may_fail=name == "raw")  # a kernel may lack this table
+        if name == "filter" and any(map(DOCKER_CALL.search, lines)):
+            lines += self._list("DOCKER", may_fail=True)
         self.rules = [line[3:] for line in lines if line.startswith("-A ")]
-        self.chains = [line[3:] for line in lines if line.startswith("-N ")]
         self.drops = f"-P {self._hook} DROP" in lines
+
+    def _list(self, *chain: str, may_fail: bool) -> list[str]:
+        with suppress(*[OSError] if may_fail else []):
+            return output_of(self._program, WAIT, "-t", self._name, "-S", *chain).splitlines()
+        return []
+
+    def our_chains(self) -> list[str]:
+        """Return our chains, also those that nothing calls. Empty if the table cannot be listed."""
+        return [line[3:] for line in self._list(may_fail=True) if line.startswith(f"-N {PREFIX}")]
 
     def docker_bridges(self) -> list[str]:
         """Up to Docker 27, only the policy keeps unpublished ports closed on these."""
@@ -160,7 +171,7 @@ class _Table:
             places[f"{self._hook} -j {last}"] = len(others)
         if is_written and sorted(calls) == sorted(places) and all(self._is_at(*one, calls) for one in places.items()):
             return
-        unneeded = [name + end for name in set(map(_target, calls)) - chains.keys() for end in ("", "-TO")]
+        unneeded = [name + end for name in set(map(_target, calls)) - chains.keys() for end in ENDS]
         self.change(
             [
                 *(f":{name} - [0:0]" for name in (*chains, *unneeded)),

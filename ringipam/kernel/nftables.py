@@ -34,6 +34,8 @@ OWNED = "another program owns it"
 DOCKER = "docker-bridges"
 POLICIES = ("kube-", "calico", "cilium", "antrea", "weave", "azure-npm", "ovn-")
 """Tables whose names begin like this keep containers apart on purpose."""
+TABLE = re.compile(r"^table (ip|ip6|inet) (\S+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
+HAS_OWNER = re.compile(r"^\tflags .*\bowner\b", re.MULTILINE)
 CHAIN = re.compile(r"^\tchain (\S+) \{[^\n]*\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 HOOK = re.compile(r"\btype (\w+) hook (\w+)")
 RULE = re.compile(rf'(?:comment "({MARK}[^"]*)")? # handle (\d+)$', re.MULTILINE)
@@ -89,7 +91,7 @@ def admit(port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Seq
             _change(commands)
         except OSError as error:
             pairs = [(one, to) for one in inside for to in inside if one.family == to.family]
-            if not re.search(r"^\tflags .*\bowner\b", text, re.MULTILINE):
+            if not HAS_OWNER.search(text):
                 closed[table] = Closed(str(error), _advice(table, text, pairs))
             elif not _is_open(table, text, pairs):
                 closed[table] = Closed(OWNED, _advice(table, text, pairs))
@@ -136,7 +138,7 @@ def _tables() -> list[Table]:
             return []
         raise
     found = []
-    for family, name, text in re.findall(r"^table (ip|ip6|inet) (\S+) \{(.*?)^\}", listed, re.MULTILINE | re.DOTALL):
+    for family, name, text in TABLE.findall(listed):
         table = Table(family, name)
         if any(_chains(table, text)) and not name.startswith(POLICIES):
             found.append(table)

@@ -125,3 +125,15 @@ def test_a_look_that_finds_nothing_only_lists(
     rules.look(devices=devices)
 
     assert started == ["iptables"] * programs
+
+
+@pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")
+def test_a_chain_that_only_nft_can_list_is_no_obstacle(rules: Rules) -> None:
+    rules.iptables("-P", "FORWARD", "DROP")
+    foreign = "add chain ip filter mine; add rule ip filter mine tcp dport { 22, 80 } ct state new accept"
+    run("ip", "netns", "exec", rules.namespace, "nft", f"add table ip filter; {foreign}")
+
+    assert rules.look() == [FIRST, LAST]
+
+    inside(rules.namespace, firewall.withdraw)
+    assert "RINGIPAM" not in run("ip", "netns", "exec", rules.namespace, "nft", "list", "ruleset")

@@ -22,7 +22,6 @@ from ringipam.model.address import Cidr, parse_cidr
 STUCK = "containers do not reach the outside"
 ADVICE = "let the containers' subnet pass there (docs/routes.md#a-policy-of-drop)"
 LEGACY_TABLES = {4: Path("/proc/net/ip_tables_names"), 6: Path("/proc/net/ip6_tables_names")}
-TABLE = re.compile(r"^table (ip|ip6|inet) (\S+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
 LAST_RULE = re.compile(r"^\t\t(counter (packets \d+ bytes \d+ )?)?(drop|reject)\b.*$", re.MULTILINE)
 DENIES = "DROP", "REJECT"
 
@@ -39,7 +38,7 @@ def dropped(subnets: Sequence[Cidr], *, has_routes: bool) -> Iterator[str]:
                 if what := _in_iptables(program, subnets, overridden=has_routes and is_kept):
                     yield f"{STUCK}, as {what} of {program} drops their packets: {ADVICE}"
     with suppress(OSError):
-        for family_name, name, text in TABLE.findall(output_of("nft", "--terse", "list", "ruleset")):
+        for family_name, name, text in nftables.TABLE.findall(output_of("nft", "--terse", "list", "ruleset")):
             is_seen = any(family in nftables.FAMILIES[family_name] for family in families)
             if is_seen and not name.startswith("firewalld") and _in_nftables(text, subnets, overridden=has_routes):
                 yield f"{STUCK}, as the table {family_name} {name} of nftables drops their packets: {ADVICE}"
@@ -102,7 +101,7 @@ def _may_match(option: str, value: str, subnets: Sequence[Cidr]) -> bool:
 
 def _in_nftables(text: str, subnets: Sequence[Cidr], *, overridden: bool) -> bool:
     """Return whether a table drops the packets. The chains of iptables do not count."""
-    overridden &= not re.search(r"^\tflags .*\bowner\b", text, re.MULTILINE)
+    overridden &= not nftables.HAS_OWNER.search(text)
     chains = (body for name, body in nftables.CHAIN.findall(text) if " hook forward " in body and name != "FORWARD")
     drops = any(LAST_RULE.search(body) or ("policy drop;" in body and not overridden) for body in chains)
     accepting = " ".join(line for line in text.splitlines() if " accept" in line and nftables.MARK not in line)
