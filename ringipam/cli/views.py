@@ -127,7 +127,7 @@ def _status(status: View) -> None:
 def _default_text(subnets: str) -> str:
     text = f"{subnets} by default"
     if former := passed_over([parse_cidr(one) for one in subnets.split()]):
-        text += f"; {former} is not the first, as a pool covers it (`launch --subnet {former}` keeps it the default)"
+        text += f"; {former} is not the first, as a pool covers it"
     return text
 
 

@@ -1,4 +1,4 @@
-"""The order in which ranges serve requests that name no pool or subnet, on a host without `--subnet`."""
+"""The order in which ranges serve requests that name no pool or subnet."""
 
 from __future__ import annotations
 

@@ -125,6 +125,15 @@ def test_data_of_an_earlier_release_warns_and_the_option_keeps_the_default() -> 
     assert inside(leased(solo.answer(AllocateBlock("block", 29, None, 5_000))), LOW)
 
 
+def test_a_host_that_names_its_ordinary_range_takes_no_block_of_the_second_network() -> None:
+    solo = host()
+    solo.settings = replace(solo.settings, subnet=parse_cidr(HIGH))
+    solo.restart()
+    solo.answer(COVERED)
+
+    assert inside(leased(solo.answer(AllocateBlock("block", 29, None, 5_000))), HIGH)
+
+
 def test_an_address_that_rests_is_issued_before_one_of_a_covered_range() -> None:
     solo = host()
     solo.answer(COVERED)

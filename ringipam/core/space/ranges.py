@@ -38,7 +38,7 @@ class Ranges:
         self.preferred: tuple[Cidr, ...] = ()
         """The same, in the order for requests that name no pool or subnet."""
         self.last: tuple[Cidr, ...] = ()
-        """Those that come last there, as one pool covers each. None on a host with `--subnet`."""
+        """Those that come last there, as one pool covers each. The range of `--subnet` never does."""
         self.proposed: tuple[Cidr, ...] = ()
         """The range that this host is about to add. It already accepts claims there."""
         promised = stored.meta.get(PROMISED, "").split()
@@ -97,7 +97,9 @@ class Ranges:
         self.all = tuple(sorted(ranges, key=lambda one: one.start))
         self._spans = tuple((*one.range, one) for one in self.all)
         self._extents.clear()
-        pools = {pool.subnet for pool in self._pools.all.values() if self._subnet is None}
+        pools = {pool.subnet for pool in self._pools.all.values()}
+        if self._subnet is not None:
+            pools = {one for one in pools if not one.range.intersect(self._subnet.range)}
         self.preferred = by_preference(self.all, pools)
         self.last = tuple(one for one in self.all if one in pools)
         family = min((one.family for one in self.all), default=4)
