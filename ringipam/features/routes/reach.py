@@ -22,7 +22,7 @@ from ringipam.kernel.namespaces import connected_namespaces, inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
 from ringipam.kernel.routes import way_to
-from ringipam.model.address import address_text, family_of
+from ringipam.model.address import Range, address_text, family_of
 from ringipam.model.lease import GATEWAY, STATIC, Lease
 
 TARGETS_MAX = 3
@@ -51,16 +51,19 @@ class _Container(NamedTuple):
 def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease]) -> list[Tested]:
     """Test each other host, once for each family in which both hosts have containers."""
     held: dict[str, list[int]] = {}
+    lent: dict[str, list[Range]] = {}  # blocks in which only the engine knows its containers
     # A runtime's newest containers are the most likely ones to be running.
     for lease in sorted(leases, key=lambda lease: (bool(lease.via), lease.lease), reverse=True):
         if lease.class_ in ("container", STATIC) and not lease.id.startswith(GATEWAY):
             held.setdefault(lease.host, []).append(lease.at)
-    own = set(held.pop(here, ()))
+        elif lease.returned_by:
+            lent.setdefault(lease.host, []).append(lease.span)
+    own = [*(Range(at, at + 1) for at in held.pop(here, ())), *lent.get(here, ())]
     held = {host: ats for host, ats in held.items() if host in others}
     found: list[Tested] = []
     try:
         with Netlink() as netlink:
-            for family in sorted(set(map(family_of, own))):
+            for family in sorted({family_of(one.start) for one in own}):
                 targets = {
                     host: [at for at in ats if family_of(at) == family][:TARGETS_MAX] for host, ats in held.items()
                 }
@@ -71,16 +74,19 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease]) -> 
     except OSError as error:
         why = f"cannot send from a container: {error.strerror}"
     for host in set(others) - {one.host for one in found}:
-        found.append(Tested(host, "", "", "not tested", why if host in held else f"no container of {host} is known"))
+        unknown = f"no container of {host} is known"
+        if host in lent:
+            unknown = f"only the engine on {host} knows the addresses of its containers: ping one yourself"
+        found.append(Tested(host, "", "", "not tested", why if host in held else unknown))
     return sorted(found)
 
 
-def _find_container(netlink: Netlink, leased: Collection[int], target: int) -> _Container | None:
+def _find_container(netlink: Netlink, leased: Collection[Range], target: int) -> _Container | None:
     """Return a container of this host that sends to `target` from a leased address."""
     for namespace in connected_namespaces(netlink):
         with suppress(FileNotFoundError), inside(namespace, Netlink) as within:
             way = way_to(within, target)
-            if way is not None and way.source is not None and way.source in leased:
+            if way is not None and way.source is not None and any(way.source in one for one in leased):
                 mtu = next((link.mtu for link in links(within) if link.number == way.device), min(SIZES))
                 return _Container(namespace, way.source, min(mtu, max(SIZES)))
     return None
