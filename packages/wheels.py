@@ -25,7 +25,8 @@ def build(architecture: str, out: Path) -> Path:
 
 def _compiler(architecture: str) -> str:
     if architecture == this_architecture():
-        require("musl-gcc", "musl-tools")
+        require("musl-gcc", "gcc musl-tools")
+        require("as", "gcc")  # on Debian 13, musl-tools brings a compiler that finds no assembler
         return "musl-gcc"
     target = f"{MACHINES[architecture]}-linux-gnu"
     require(f"{target}-gcc", f"gcc-{target.replace('_', '-')} libc6-dev-{architecture}-cross")

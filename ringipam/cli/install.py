@@ -6,8 +6,8 @@ from argparse import Namespace
 from pathlib import Path
 
 from ringipam.model.address import parse_subnet
+from ringipam.model.cni_files import BIN_DIR, CONF_DIR
 from ringipam.model.config import default_data_dir, default_socket
-from ringipam.runtimes.cni.program import BIN_DIR, CONF_DIR
 from ringipam.terminal.arguments import (
     JSON,
     Commands,

@@ -234,7 +234,7 @@ def unreachable(socket: object, why: str) -> DaemonUnreachableError:
         )
     return DaemonUnreachableError(
         f"no daemon answers at {socket} ({why}): start it as before (`systemctl start ringipam`), or name its socket"
-        " with --socket or RINGIPAM_SOCKET. Only a new ring begins with `ringipam launch --iprange CIDR`"
+        " with --socket or RINGIPAM_SOCKET. A new host begins with `ringipam setup`, or `ringipam launch`"
     )
 
 

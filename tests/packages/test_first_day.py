@@ -56,14 +56,14 @@ def readme(word: str) -> list[tuple[int, str]]:
     return [(int(number) - 1, line) for number, line in re.findall(r"^host(\d)# (.*)", example, re.MULTILINE)]
 
 
-def install(hosts: tuple[Debian, Debian], *questions: tuple[str, str]) -> None:
-    """Take the proposed range, and answer the further questions as given."""
+def install(hosts: tuple[Debian, Debian], *questions: str) -> None:
+    """Answer all questions with their defaults, also these further ones."""
     for index, line in readme("ringipam setup"):
         terminal = hosts[index].type(line)
         if line.startswith("ringipam"):
             password = hosts[0].run("cat /etc/ringipam/password") if index else ""
             first = [("Password", password)] if index else [("Other hosts", ""), ("Addresses for containers", "")]
-            for question, answer in (*first, *questions, ("continue?", "y")):
+            for question, answer in (*first, *((one, "") for one in questions), ("continue?", "y")):
                 terminal.answer(question, answer)
         assert terminal.end() == 0, terminal.screen
         assert "warning" not in terminal.screen
@@ -89,7 +89,7 @@ def warnings(host: Debian) -> list[str]:
 def test_debian_12_with_docker(make: Make) -> None:
     hosts = host1, host2 = make("bookworm", "docker.io")
 
-    install(hosts, ("equals root on this host", "y"), ("containerd has no network", ""), ("Serve a page", ""))
+    install(hosts, "equals root on this host", "containerd has no network", "Serve a page")
     run_example(hosts, "docker")
     for network in "web", "bridge":
         ping(host2, "docker", network, OUTSIDE)
@@ -104,6 +104,7 @@ def test_debian_12_with_docker(make: Make) -> None:
     for runtime in "containerd", "docker":
         assert int(host1.run(f"systemctl show --value -p InactiveExitTimestampMonotonic {runtime}")) >= int(ready)
     host1.run("docker network create --ipam-driver ringipam db; docker network rm db")
+    host1.run("ringipam setup --yes --read-docker-api")
     until("the daemon has read the API", host1.machine.path("/var/lib/ringipam/docker-engine").exists)
     host2.boot()
     until("host2 reaches host1", lambda: "via" in host2.run("ringipam routes --no-test"), 60)
@@ -122,7 +123,7 @@ def test_debian_13_with_podman_5(make: Make) -> None:
     for host in hosts:  # the machine of the test may keep the controller `pids` in cgroup v1
         host.run("printf '[containers]\\npids_limit = 0\\n' > /etc/containers/containers.conf")
 
-    install(hosts, ("Serve a page", ""))
+    install(hosts, "Serve a page")
     run_example(hosts, "podman")
     for network in "web", "podman":
         ping(host2, "podman", network, OUTSIDE)

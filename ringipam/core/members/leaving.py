@@ -156,8 +156,8 @@ class Leaving(Part):
             networks = ". First remove Docker's networks: each keeps an address of its block" if has_networks else ""
             claims = next((CLAIMED.format(one.id) for one in leases if one.class_ == STATIC and not one.via), "")
             raise RequestError(
-                f"{len(leases)} leases are held here: {named}{more}; stop those containers and release them, or"
-                f" --drop-leases if they are gone already{claims}{networks}{spare}"
+                f"{len(leases)} leases are held here: {named}{more}; stop what uses them and run `ringipam release ID`,"
+                f" or --drop-leases if they are gone already{claims}{networks}{spare}"
             )
 
     def _check_recovered(self) -> None:

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 
 import msgspec
 
 from ringipam.errors import RequestError
 from ringipam.features.podman.networks import Network
+from ringipam.terminal.programs import find_program
 
 
 def is_installed() -> bool:
-    return shutil.which("podman") is not None
+    return find_program("podman") is not None
 
 
 def networks() -> list[Network]:
@@ -32,10 +32,9 @@ def podman(*arguments: str) -> str:
     local = {
         name: value for name, value in os.environ.items() if name not in ("CONTAINER_HOST", "CONTAINER_CONNECTION")
     }
+    command = [find_program("podman") or "podman", *arguments]
     try:
-        done = subprocess.run(
-            ["podman", *arguments], stdin=subprocess.DEVNULL, capture_output=True, env=local, check=False
-        )
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, env=local, check=False)
     except OSError as error:
         raise RequestError(f"cannot run podman: {error.strerror}") from None
     if done.returncode:

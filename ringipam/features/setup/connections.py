@@ -25,17 +25,18 @@ from ringipam.features import FEATURES
 from ringipam.features.setup import service
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import CONFIG, DIRECTORY, Record, Step, digest
+from ringipam.model.cni_files import CONF_DIR, CONFLIST, SUFFIXES
 from ringipam.model.config import SYSTEM_SOCKET, Config, additions, read_settings
 from ringipam.model.lease import Lease
+from ringipam.terminal.programs import find_program
 from ringipam.terminal.unit import program
 
-HEADER = f"# Written by `ringipam setup`. {CONFIG} takes precedence.\n"
+HEADER = f"# Written by `ringipam setup`, and removed by `uninstall`. Make your changes in {CONFIG}.\n"
 DOCKER_SETTINGS, PAGE_SETTINGS = additions(CONFIG) / "docker.toml", additions(CONFIG) / "page.toml"
 DRIVER = SYSTEM_SOCKET.with_name("docker.sock")
 """The service cannot write to Docker's directory of sockets."""
 SPEC = Path("/etc/docker/plugins/ringipam.spec")
 """Tells Docker where the driver is."""
-NETWORKS = Path("/etc/cni/net.d")
 PAGE = "127.0.0.1", 6785
 TOKEN = DIRECTORY / "read-token"
 API_QUESTION = (
@@ -57,13 +58,13 @@ class Connections:
         self.connected: list[str] = []
         """For --json. It includes what an earlier `setup` has connected."""
         self.next_steps: list[str] = []
-        has_docker = service.find("dockerd") is not None
+        has_docker = find_program("dockerd") is not None
         if has_docker and not options.no_docker:
             self._docker()
         elif options.read_docker_api:
             dialogue.warn(["--read-docker-api does nothing, as Docker is not connected"])
         self._cni(is_likely=not has_docker)  # Docker has a containerd of its own
-        if service.find("podman") and "podman" in FEATURES:
+        if find_program("podman") and "podman" in FEATURES:
             self.next_steps.append("for Podman: ringipam podman create NAME")
         if "page" in FEATURES:
             self._page()
@@ -124,9 +125,9 @@ class Connections:
     # ── CNI ──────────────────────────────────────────────────────────────────────────────────────
 
     def _cni(self, *, is_likely: bool) -> None:
-        networks = [path.name for pattern in ("*.conf", "*.conflist", "*.json") for path in NETWORKS.glob(pattern)]
-        runtime = next((name for name in ("containerd", "crio") if service.find(name)), None)
-        if "10-ringipam.conflist" not in networks:
+        networks = [path.name for path in CONF_DIR.glob("*") if path.suffix in SUFFIXES]
+        runtime = next((name for name in ("containerd", "crio") if find_program(name)), None)
+        if CONFLIST not in networks:
             question = f"{runtime} has no network yet. Install the CNI plugin of ringipam, and a network"
             is_offered = runtime is not None and not networks
             if not (self._options.cni or (is_offered and self._wants(False, question, default=is_likely))):

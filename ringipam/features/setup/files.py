@@ -12,6 +12,8 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from ringipam.core.durable import Stored
+from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
 from ringipam.node.store.files import replace_file, reporting
 
@@ -88,6 +90,12 @@ class Record(msgspec.Struct):
 def _make_directory(path: Path) -> None:
     path.mkdir()
     path.chmod(0o755)  # whatever the umask is
+
+
+def has_left(stored: Stored) -> bool:
+    """Whether this is the data of a host that has left its ring, and so has no leases."""
+    me = stored.members.get(stored.meta.get("peer", ""))
+    return me is not None and me.standing is Standing.LEFT and not stored.leases
 
 
 def digest(content: bytes) -> str:

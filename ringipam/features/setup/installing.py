@@ -86,7 +86,9 @@ class _Setup:
             found = {"ranges": ranges, "cluster": status["cluster"], "address": address}
             lines += connections.next_steps
             if role.kind == "first":
-                lines.append(f"to add a host, run `ringipam setup` there; it asks for the password in {PASSWORD} here")
+                lines.append(
+                    f"to add a host, run `ringipam setup {config.name}` there, with the password in {PASSWORD}"
+                )
             lines.append(f"{config.name} is ready. Its first address (`ringipam release {HOLDER}` frees it): {address}")
         result = {
             "dry_run": options.dry_run,
@@ -223,9 +225,10 @@ class _Setup:
         config = load_config(CONFIG, {"data_dir": SYSTEM_DATA, "socket": SYSTEM_SOCKET}, legacy.Config)
         self._check_data_dir()
         if differences := ", ".join(self._differences(config)):
+            more = "; `ringipam range add` adds a range" if differences.startswith("the range") else ""
             raise RequestError(
                 f"{CONFIG} exists, and has {differences}. `setup` never changes it: edit it and restart the daemon, or"
-                " run `ringipam uninstall` first, and delete it if it stays"
+                f" run `ringipam uninstall` first, and delete it if it stays{more}"
             )
         if config.password_file is not None:
             _check_password(self._given_password(), config.password_file.read_bytes(), config.password_file)

@@ -26,6 +26,7 @@ from ringipam.features.setup.files import (
     Step,
     alone_as_root,
     digest,
+    has_left,
 )
 from ringipam.kernel.addresses import SPARE, present_addresses
 from ringipam.kernel.netlink import Netlink
@@ -62,7 +63,11 @@ def uninstall(options: Namespace) -> None:
             steps += [*disconnections(record, dialogue, remaining, kept), *routers.resets(record, dialogue)]
             steps += _removals(record, kept)
         elif options.delete_data and (SYSTEM_DATA / DATABASE).exists():
-            kept = [SYSTEM_DATA]
+            if service.daemon_process() is None and has_left(inspect(SYSTEM_DATA).stored):
+                steps = [Step(f"delete the data in {SYSTEM_DATA}", _delete_data)]
+            else:
+                kept = [SYSTEM_DATA]
+                dialogue.warn([f"{SYSTEM_DATA} may have leases that are in use: if it has none, delete it yourself"])
         dialogue.carry_out(steps)
         result = {
             "dry_run": options.dry_run,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import fcntl
 import os
 import pwd
-import shutil
 import signal
 import socket
 import struct
@@ -20,6 +19,7 @@ from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step
 from ringipam.model.config import SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.node.store.directory import LOCK
 from ringipam.node.store.files import replace_file
+from ringipam.terminal.programs import find_program
 from ringipam.terminal.unit import program, unit_problem, unit_text
 
 USER = "ringipam"
@@ -201,14 +201,9 @@ def _wait(verb: str, is_done: Callable[[], bool]) -> None:
         time.sleep(LOOK_S)
 
 
-def find(name: str) -> str | None:
-    """Return the path of a program, which may be in an sbin directory."""
-    return shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/local/bin:/usr/sbin:/sbin")
-
-
 def run(name: str, *arguments: str) -> str:
     """Run a program, and return its output. Raises RequestError."""
-    command = [find(name) or name, *arguments]
+    command = [find_program(name) or name, *arguments]
     try:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, cwd="/", timeout=COMMAND_S, check=False

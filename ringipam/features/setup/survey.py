@@ -66,7 +66,8 @@ class Survey:
                     return Role("together", self._free_range())
                 raise RequestError("start a host of the ring, or open the way to it; then run `ringipam setup` again")
             if time.monotonic() > end_s:
-                advice = ". To form a new ring together, give all hosts the same --iprange" if may_form else ""
+                advice = ". Check the names, and that their port is open"
+                advice += ". To form a new ring together, give all hosts the same --iprange" if may_form else ""
                 raise RequestTimeoutError(f"no ring was found, and nothing was changed ({found}){advice}")
             waits_for(f"a host that has a ring ({found})")
             time.sleep(AGAIN_S)

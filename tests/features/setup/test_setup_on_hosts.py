@@ -95,6 +95,8 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
     assert b"ringipam" not in h2.files()["etc/passwd"]
     assert h2.shell("stat -c %U /var/lib/ringipam/ringipam.db") == "root\n"
     assert "has left" in h2.refuses("setup", "--use-data")
+    assert h2.json("uninstall", "--delete-data")["changed"]
+    assert [name for name in h2.files() if "ringipam" in name] == []
     assert h1.status()["owned"] == 1 << 20
     _data_and_an_edited_configuration_stay(h1, first)
 

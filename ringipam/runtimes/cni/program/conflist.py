@@ -12,9 +12,6 @@ from ringipam.model.address import parse_subnet
 
 TYPE = "ringipam"
 """The program's name. Runtimes find it by the `type` of a plugin."""
-CONFLIST = "10-ringipam.conflist"
-SUFFIXES = ".conf", ".conflist", ".json"
-"""Of the files that runtimes take for networks."""
 BRIDGE = "ringipam0"
 PORTS = {"type": "portmap", "capabilities": {"portMappings": True}}
 IPS = {"capabilities": {"ips": True}}

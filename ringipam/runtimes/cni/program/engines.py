@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import subprocess
 import tomllib
 from collections.abc import Iterable, Sequence
@@ -18,7 +17,8 @@ from glob import glob
 from pathlib import Path
 from typing import Any
 
-from ringipam.runtimes.cni.program import BIN_DIR, CONF_DIR
+from ringipam.model.cni_files import BIN_DIR, CONF_DIR
+from ringipam.terminal.programs import find_program
 
 DEBIAN = Path("/usr/lib/cni")
 PACKAGED = (*map(Path, ("/usr/local/libexec/cni", "/usr/libexec/cni", "/usr/local/lib/cni")), DEBIAN, BIN_DIR)
@@ -74,7 +74,7 @@ def engines(bin_dir: Path) -> list[Engine]:
 
 
 def has_program(name: str) -> bool:
-    return shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin") is not None
+    return find_program(name) is not None
 
 
 def _containerd(name: str, configs: Sequence[Table]) -> Engine:

@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ringipam.errors import RequestError
+from ringipam.model.cni_files import CONFLIST, SUFFIXES
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.cni.call import NAME
-from ringipam.runtimes.cni.program.conflist import CONFLIST, SUFFIXES, TYPE, Network, is_ours
+from ringipam.runtimes.cni.program.conflist import TYPE, Network, is_ours
 from ringipam.runtimes.cni.program.ring import MTU_MAX, MTU_MIN, Ring, ask_daemon, mtu_of_the_way_out
 
 COMPILED = Path(__file__).parent / "ringipam"

@@ -12,8 +12,8 @@ from pathlib import Path
 from ringipam.kernel import advertisements
 from ringipam.kernel.firewall import PROGRAMS
 from ringipam.model.address import Cidr
-from ringipam.runtimes.cni.program import CONF_DIR
-from ringipam.runtimes.cni.program.conflist import CONFLIST, SUFFIXES, TYPE, Network
+from ringipam.model.cni_files import CONF_DIR, CONFLIST, SUFFIXES
+from ringipam.runtimes.cni.program.conflist import TYPE, Network
 from ringipam.runtimes.cni.program.dropping import dropped
 from ringipam.runtimes.cni.program.engines import PACKAGED, Engine, engines, has_program
 from ringipam.runtimes.cni.program.ring import MTU_MIN_IPV6, Ring
@@ -72,7 +72,7 @@ def _of_plugins(engine: Engine, network: Network, bin_dir: Path, in_container: b
     if not missing:
         return
     place = bin_dir if bin_dir in engine.bin_dirs else engine.bin_dirs[0]
-    advice = "install them there, from the package containernetworking-plugins or kubernetes-cni"
+    advice = "install the package containernetworking-plugins or kubernetes-cni, and run `ringipam cni install` again"
     for source in () if in_container else PACKAGED:
         if all(exists(source / name) for name in missing):
             link = shlex.join(["ln", "-s", *(str(source / name) for name in missing), f"{place}/"])

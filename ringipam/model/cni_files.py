@@ -1,0 +1,9 @@
+"""Where container runtimes look for CNI plugins and networks, unless they are configured otherwise."""
+
+from pathlib import Path
+
+BIN_DIR, CONF_DIR = Path("/opt/cni/bin"), Path("/etc/cni/net.d")
+SUFFIXES = ".conf", ".conflist", ".json"
+"""Of the files that runtimes take for networks."""
+CONFLIST = "10-ringipam.conflist"
+"""The network of `cni install`."""
