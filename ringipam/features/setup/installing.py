@@ -86,9 +86,8 @@ class _Setup:
             found = {"ranges": ranges, "cluster": status["cluster"], "address": address}
             lines += connections.next_steps
             if role.kind == "first":
-                lines.append(
-                    f"to add a host, run `ringipam setup {config.name}` there, with the password in {PASSWORD}"
-                )
+                there = f"run `ringipam setup {config.name}` there"
+                lines.append(f"to add a host, {there}; it asks for the password in {PASSWORD} here")
             lines.append(f"{config.name} is ready. Its first address (`ringipam release {HOLDER}` frees it): {address}")
         result = {
             "dry_run": options.dry_run,
