@@ -214,7 +214,7 @@ class Peer:
         return self.state.possession.complete()
 
     def possessed(self) -> list[Range]:
-        """The ranges that this peer may issue and grant (safety.md, "Possession")."""
+        """The ranges that this peer may issue and grant (safety.md S2)."""
         return self.state.possession.possessed()
 
     def linked(self, peer: str) -> bool:

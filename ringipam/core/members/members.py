@@ -186,6 +186,7 @@ class Members(Membership):
     def check_upgraded(self, targets: Sequence[str], *, force: bool) -> None:
         """Raise an error if a removal could miss what hosts do that still run an earlier release (safety.md S31).
 
+        Such a host may still issue, grant or receive addresses where no upgraded host sees it.
         A target that never returns can be removed with `force`, once all others are back.
         """
         others = [peer for peer in self.not_upgraded if peer not in targets]

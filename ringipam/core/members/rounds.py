@@ -319,7 +319,11 @@ class Rounds(Part):
             self._paused_until_ms = self.effects.now + self.rng.below(REPEAT_MS)
 
     def _conclude(self, current: OpenRound) -> None:
-        """Take over the targets' addresses if every member has answered for every range."""
+        """Take over the targets' addresses if every member has answered for every range.
+
+        Only the operator knows that a silent host is off. The members can only disprove that, so each must have said
+        lately that it has no link with a target (safety.md S24).
+        """
         if alive := self._alive(current):
             self._refuse(current.targets, self.me, alive)
             return

@@ -5,6 +5,24 @@ The owner of the address takes each change through these steps, and leases/confi
     asked ── may_decide, objection_to, may_store ──▶ stored here ── is_confirmed ──▶ answered, or free
 
 A holder is never told, and an address is never free, before every removal would find the change on another host.
+Each part of that rule prevents one way to a second holder:
+
+* Other members store a change before it is answered. Otherwise the lease could be lost with its host, or a host that
+  is cut off could confirm a lease that was released elsewhere.
+* A change carries the claim of its owner, and members confirm none under an older claim. Nor do they confirm one for a
+  host whose removal they have promised. Otherwise a removed host could give the address to a second user.
+* A promise lists all changes in the ranges of the removal (members/pledges.py), or the coordinator would issue these
+  addresses. The takeover stores them under its own claim, so that no late change of the removed host wins.
+* A new member's copy counts only once the member has a witness (S4). Otherwise a removal might not ask for the copy.
+* A release names the lease and the latest change that its sender knows, and stops when its caller has gone. Otherwise
+  a late release could end the next holder's lease, or a lease that was confirmed again.
+* An ending lease is first marked, and its address is free only once others have stored the mark. Otherwise a holder
+  whose release was "not confirmed" could go on while somebody else gets the address.
+* A request is refused only before its change was sent. Later the answer is "not confirmed", as a user who was told
+  "refused" would never release the address that is kept for them.
+* The owner learns first that a machine uses a user's address. Otherwise the address could be released on one side of
+  a partition, and used on the other.
+* A failed request undoes a machine's new lease only if no other request was told that lease, which may be in use.
 """
 
 from __future__ import annotations

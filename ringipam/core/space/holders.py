@@ -59,7 +59,7 @@ class Holders:
         self._returned_ms = self._effects.now + RETURN_MS
 
     def holder(self, address: int, within: Range | None = None) -> Holder | None:
-        """Return who has an address, so that nobody else may begin to use it; None if nobody is known to.
+        """Return who has an address, so that nobody else may begin to use it (S32); None if nobody is known to.
 
         `within` is the subnet of a claim. Inside a leased block, it can be claimed for a container of that block.
         """

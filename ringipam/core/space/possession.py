@@ -1,4 +1,4 @@
-"""Decides which addresses this peer possesses (safety.md, "Possession").
+"""Decides which addresses this peer possesses (safety.md S2).
 
 A peer possesses an address if its own ring names it as the owner, the address is neither suspended nor in conflict,
 and the peer is not fenced. Only then may it issue the address, grant it, or write a new version of its claim.

@@ -171,6 +171,7 @@ class Ranges:
         """Whether a container may get an address of a block that is the subnet of its request (safety.md S33).
 
         A subnet that a runtime has only derived from a pool or a range names no block, unless it is `--subnet`.
+        Any other request for that subnet cannot be told from a request of the block's holder.
         """
         return not verb.is_implied or subnet == self._subnet
 

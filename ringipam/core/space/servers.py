@@ -1,4 +1,24 @@
-"""Knows which DHCP servers may offer an address. Its owner waits for them, even if it has no server itself (S30)."""
+"""Knows which DHCP servers may offer an address. Its owner waits for them, even if it has no server itself.
+
+No two servers may offer one address to different interfaces (safety.md S30). The MAC address in the lease says which
+interface has the address, and it changes in two steps:
+
+    offered to A ── every server has stopped ──▶ offered to nobody ── confirmed ──▶ offered to B, or released
+
+* Servers that cannot be reached must stop too, as they would go on offering the address beyond a partition. The owner
+  checks that until the lease ends: a request can be late, or come from a newcomer, and a server can begin meanwhile.
+* The owner's own server offers an address only after other members have stored the lease. Otherwise a machine could
+  boot with an address that is free again when this host is removed.
+* Requests and answers carry the machine's document, and the owner chooses the MAC address. Otherwise a host that has
+  missed a change of hardware would give the address back to the old hardware.
+* `machine add` replaces only hardware whose lease its host knows. Otherwise a host that was down, or has an old disk,
+  would give a running machine's address to other hardware.
+* Two machines that got one name at the same time keep their addresses until an operator chooses one of them. Otherwise
+  the end of a partition would give one machine the address of the other.
+
+Unlike for groups, a server's word counts even if its host has not heard all members, and so may have a clone. Otherwise
+no machine could be removed while any host is down.
+"""
 
 from __future__ import annotations
 
