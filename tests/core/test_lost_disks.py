@@ -184,7 +184,7 @@ def test_an_address_that_was_granted_to_another_host_in_the_last_second_is_not_t
 
 
 def test_an_address_that_a_stale_copy_returned_after_a_partition_is_listed_as_a_conflict_on_both_hosts() -> None:
-    """Nothing prevents this case (safety.md, "What cannot be prevented")."""
+    """Nothing prevents this case (docs/operations/best-effort.md, "Losses overlap")."""
     world = world_of(checked=False)
     [lease] = allocate(world, "h2", ["c1"])
     world.run_for(SOON_MS)
