@@ -1,7 +1,7 @@
 """Tracks the addresses that may be held twice because of a mistake that no protocol can undo.
 
 The mistakes are a wrong `--off` or `--force`, a disk restored to an earlier state, and a second host with a copy of the
-disk (safety.md, "What cannot be prevented"). Checkers excuse these addresses only, and only until the host has noticed
+disk (docs/operations/best-effort.md). Checkers excuse these addresses only, and only until the host has noticed
 and all rings are equal again.
 """
 

@@ -189,7 +189,7 @@ class NamedGateways(Checker):
             self._up.remove(add)
         self._notice(add.host)
 
-    # ── what cannot be prevented ─────────────────────────────────────────────────────────────────
+    # ── tier B and known limits ──────────────────────────────────────────────────────────────────
 
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         message = event.message if isinstance(event, Received) else None

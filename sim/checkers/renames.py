@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 class RenamedPoolStaysClosed(Checker):
     """Every plan of a run has that pool (sim/faults/plans.py). Its devices need no lease, so only it protects them.
 
-    It does not excuse the mixture of three plans that docs/safety.md names.
+    It does not excuse a host that misses one plan, hears of the next one first, and so has a mixture of three.
     """
 
     def __init__(self, world: World) -> None:

@@ -10,7 +10,7 @@ This is judged by what happens outside of the core. Somebody uses an address
   its lease, unless that is excused. A group that was leased beside an excused holder may come up later;
 * as a machine that gets it by DHCP: while a server offers it.
 
-Only what docs/safety.md names under "What cannot be prevented" is excused (`Lapse`), and only until the host in
+Only tier B and the known limits of docs/safety.md are excused (`Lapse`), and only until the host in
 question has noticed and could be heard for a while. Some promises hold even then: addresses that were taken over rest,
 an owner that was told of a lease does not issue its addresses, and those in `promises`. And what was excused
 must be shown as a conflict, so that operators can end it.
@@ -336,7 +336,7 @@ class EachAddressHasOneUser(Checker):
             if not any(shared.start in addresses for addresses in (self._taken, *unnoticed)):
                 self.fail(f"{address_text(shared.start)} is used by the {one}, and by the {other}: no host shows that")
 
-    # ── what cannot be prevented ─────────────────────────────────────────────────────────────────
+    # ── tier B and known limits ──────────────────────────────────────────────────────────────────
 
     def _excuse(self, address: int, new: Use, old: Use) -> str:
         """Why nobody could know that the address has a holder, or ""."""

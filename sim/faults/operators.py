@@ -35,7 +35,7 @@ def _lost_disk(world: World, fault: Fault) -> bool:
     """Restart a host with an empty disk and its usual command line.
 
     Its former identity keeps its ranges until it is removed. The host becomes an observer if it could otherwise found a
-    ring without a host that knows the old one (docs/safety.md). No disk is lost while the host could join a foreign
+    ring without a host that knows the old one (safety.md S25). No disk is lost while the host could join a foreign
     ring.
     """
     host = world.hosts[fault.hosts[0]]
