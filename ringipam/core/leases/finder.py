@@ -148,8 +148,9 @@ class Finder(Part):
         """
         verb = item.verb
         # The ranges or a pool may have changed meanwhile.
-        needs_pools = bool(item.held_back) or getattr(verb, "pool", "") != ""
-        if item.ranges != self.ranges.preferred or (item.pools is not self.pools.all and needs_pools):
+        if item.ranges != self.ranges.preferred or (
+            item.pools is not self.pools.all and (item.held_back or getattr(verb, "pool", ""))
+        ):
             self.stop_search(item)
             item.source_index, item.blocks = 0, None
             self.set_sources(item)
