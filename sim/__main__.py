@@ -8,18 +8,19 @@ import json
 import os
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import TextIO
 
 from ringipam.errors import RequestError
-from sim import features, report, scenarios
+from sim import features, profiles, report, scenarios
 from sim.campaign import Summary, campaign
 from sim.compiled import build
 from sim.explore import command as explore_command
 from sim.faults import KINDS
+from sim.faults.situations import SITUATIONS
 from sim.mutants import command as mutants
 from sim.mutants import known
 from sim.page import write_run
@@ -96,6 +97,20 @@ def _parser() -> argparse.ArgumentParser:
         command.add_argument(
             "--features", action="store_true", help="with groups, spare addresses, DHCP and a second ring"
         )
+        profile = command.add_mutually_exclusive_group()
+        profile.add_argument(
+            "--strict",
+            action="store_true",
+            help="all features and checkers, only tier A, and no excuse",
+        )
+        profile.add_argument(
+            "--damage",
+            nargs="?",
+            const=BY_SEED,
+            choices=(*profiles.EVENTS, BY_SEED),
+            metavar="EVENT",
+            help="all features, and one event of tier B (see `faults`); by default, seeds take turns among the events",
+        )
         command.add_argument("--mutant", type=_mutant, metavar="NAME", help="on this broken core")
         command.add_argument(
             "--faults", type=_faults, default="swarm", help="all, none, swarm, careful (no wrong --off), or NAME,NAME…"
@@ -109,7 +124,7 @@ def _parser() -> argparse.ArgumentParser:
     broken = commands.add_parser("mutants", help="which checker notices each broken variant of the core")
     mutants.add_arguments(broken)
     broken.set_defaults(do=mutants.main)
-    kinds = commands.add_parser("faults", help="the kinds of faults there are")
+    kinds = commands.add_parser("faults", help="the kinds of faults there are, each with its tier")
     kinds.set_defaults(do=_show_faults)
     for daemon in features.modules("daemon"):
         if hasattr(daemon, "add_parser"):
@@ -156,10 +171,14 @@ def _mutant(text: str) -> str:
 
 def _plan(options: argparse.Namespace, seed: int) -> Plan:
     plan = Plan(seed, options.nodes, options.seconds, options.faults, copies=options.copies)
-    if options.mixed and options.features:
-        raise RequestError("--mixed cannot be combined with --features, whose daemons run only today's code")
+    of_features = next((f"--{name}" for name in ("features", "strict", "damage") if getattr(options, name)), "")
+    if options.mixed and of_features:
+        raise RequestError(f"--mixed cannot be combined with {of_features}, whose daemons run only today's code")
+    damage = profiles.event_for(seed) if options.damage == BY_SEED else options.damage or ""
+    plan = replace(plan, features=bool(of_features), strict=options.strict, damage=damage)
+    profiles.check(plan)
     released = archive_for(seed) if options.mixed == BY_SEED else ARCHIVES.get(options.mixed, "")
-    return replace(plan, released=released, features=options.features, mutant=options.mutant or "")
+    return replace(plan, released=released, mutant=options.mutant or "")
 
 
 def _run(options: argparse.Namespace) -> int:
@@ -191,12 +210,16 @@ def _complete(plan: Plan, options: argparse.Namespace) -> int:
         save(options.save, run, result)
     if options.json:
         shown = {name: getattr(result, name) for name in ("digest", "events", "messages", "requests", "answered")}
+        shown |= {"damage": plan.damage, "excused": dict(result.excused)} if plan.damage else {}
         print(json.dumps({"seed": plan.seed, "violation": result.violation, **shown, "marks": dict(result.marks)}))
         return 1 if result.violation else 0
     print(
         f"seed {plan.seed}: {plan.hosts - len(plan.without)} hosts, {plan.seconds} s simulated in {elapsed:.2f} s;"
         f" {result.events} events, {result.messages} messages, {result.answered} of {result.requests} requests answered"
     )
+    if plan.damage:
+        print(f"damage: {plan.damage}")
+        _print_excuses(result.excused)
     if result.violation:
         print(f"violation: {result.violation}")
         print(result.details, end="")
@@ -229,11 +252,20 @@ def _shrink(options: argparse.Namespace) -> int:
 def _campaign(options: argparse.Namespace) -> int:
     plans = [_plan(options, seed) for seed in options.seeds]
     summary = campaign(plans, options.jobs, options.failures, options.log, options.scheduler)
+    unreached = summary.unreached(options.faults, features=plans[0].features, only_a=plans[0].keeps_assumptions)
     if options.json:
-        print(json.dumps(_as_json(summary, summary.unreached(options.faults, features=options.features))))
+        print(json.dumps(_as_json(summary, unreached)))
     else:
-        _print(summary, summary.unreached(options.faults, features=options.features))
-    return 1 if summary.failed else 0
+        _print(summary, unreached)
+        if options.damage:
+            _print_excuses(summary.excused)
+    return 1 if summary.failed and not options.damage else 0  # tier B is best effort: a report, not a gate
+
+
+def _print_excuses(excused: Mapping[str, int]) -> None:
+    print(f"{sum(excused.values())} times an address had two users, and that was excused")
+    for why, count in sorted(excused.items(), key=lambda one: (-one[1], one[0])):
+        print(f"{count:7}  {why}")
 
 
 def _as_json(summary: Summary, unreached: list[str]) -> dict[str, object]:
@@ -247,6 +279,7 @@ def _as_json(summary: Summary, unreached: list[str]) -> dict[str, object]:
         "late": summary.late,
         "marks": dict(sorted(summary.marks.items())),
         "unreached": unreached,
+        "excused": dict(sorted(summary.excused.items())),
     }
 
 
@@ -270,9 +303,11 @@ def _compile(options: argparse.Namespace) -> int:
 
 
 def _show_faults(options: argparse.Namespace) -> int:
-    width = max(map(len, KINDS))
+    width = max(map(len, [*KINDS, *SITUATIONS]))
     for name, kind in KINDS.items():
-        print(f"{name:{width}}  {kind.does}")
+        print(f"{name:{width}}  tier {kind.tier}  {kind.does}")
+    for name, does in SITUATIONS.items():
+        print(f"{name:{width}}  tier B  for a whole run with `--damage`: {does}")
     return 0
 
 

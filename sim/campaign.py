@@ -42,9 +42,11 @@ class Summary:
     """Seeds that took longer to converge than 99 % may."""
     twice: int = 0
     """Seeds that were run a second time."""
+    excused: Counter[str] = field(default_factory=Counter)
+    """How often an address had two users, by the reason that excuses it."""
 
-    def unreached(self, faults: str, *, features: bool = False) -> list[str]:
-        return [mark for mark in expected(faults, features=features) if not self.marks[mark]]
+    def unreached(self, faults: str, *, features: bool = False, only_a: bool = False) -> list[str]:
+        return [mark for mark in expected(faults, features=features, only_a=only_a) if not self.marks[mark]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +61,7 @@ class Verdict:
     marks: tuple[str, ...]
     late: bool
     twice: bool
+    excused: dict[str, int] = field(default_factory=dict)
 
     def as_json(self) -> dict[str, object]:
         return {name: getattr(self, name) for name in self.__slots__}
@@ -84,7 +87,8 @@ def judge(plan: Plan) -> tuple[Verdict, str]:
 def _verdict(result: Result, twice: bool) -> Verdict:
     late = result.converged_ms is not None and result.converged_ms > result.expected_ms
     violation = result.violation.splitlines()[0] if result.violation else None
-    return Verdict(result.plan.seed, result.digest, result.events, violation, "", tuple(result.marks), late, twice)
+    marks, excused = tuple(result.marks), dict(result.excused)
+    return Verdict(result.plan.seed, result.digest, result.events, violation, "", marks, late, twice, excused)
 
 
 def campaign(plans: Sequence[Plan], jobs: int, directory: str, log: Path | None, scheduler: str | None) -> Summary:
@@ -124,6 +128,7 @@ def _take(summary: Summary, verdict: Verdict) -> None:
     summary.seeds += 1
     summary.events += verdict.events
     summary.marks.update(verdict.marks)
+    summary.excused.update(verdict.excused)
     summary.late += verdict.late
     summary.twice += verdict.twice
     if verdict.violation:
@@ -155,11 +160,13 @@ def _executor(jobs: int, scheduler: str | None) -> Iterator[Executor]:
 
 
 def _header(plans: Sequence[Plan]) -> dict[str, object]:
-    """What tells this campaign from others. Its plans differ only in their seeds and releases."""
+    """What tells this campaign from others. Its plans differ only in their seeds, releases and events of tier B."""
     plan = plans[0]
     header: dict[str, object] = {"hosts": plan.hosts, "seconds": plan.seconds, "faults": plan.faults}
     header |= {"released": " ".join(sorted({one.released for one in plans}))} if plan.released else {}
     header |= {"features": True} if plan.features else {}
+    header |= {"strict": True} if plan.strict else {}
+    header |= {"damage": " ".join(sorted({one.damage for one in plans}))} if plan.damage else {}
     return {**header, "mutant": plan.mutant} if plan.mutant else header
 
 
@@ -186,6 +193,8 @@ def _from_json(data: dict[str, Any]) -> Verdict:
     verdict = Verdict(**{**data, "marks": tuple(data["marks"])})
     texts = (verdict.digest, verdict.violation or "", verdict.file, *verdict.marks)
     if type(verdict.seed) is not int or type(verdict.events) is not int or not all(type(t) is str for t in texts):
+        raise TypeError
+    if type(verdict.excused) is not dict or not all(type(count) is int for count in verdict.excused.values()):
         raise TypeError
     return verdict
 

@@ -133,6 +133,12 @@ class World:
         """There were no requests for so long that all housekeeping is done."""
         self.small_limits = False
         """The core runs with the limits of sim/limits.py."""
+        self.strict = False
+        """Everything stays within tier A, and no checker excuses anything (sim/profiles.py)."""
+        self.damage = ""
+        """The only event of tier B, in the damage profile."""
+        self.excused: dict[str, int] = {}
+        """How often an address had two users, by the reason that excuses it."""
         self.marks: dict[str, int] = {}
         """How often each situation was reached."""
         self.network.mark = self.mark
@@ -247,6 +253,22 @@ class World:
     def mark(self, situation: str) -> None:
         """Count a situation, so that a campaign can tell which ones it never reached."""
         self.marks[situation] = self.marks.get(situation, 0) + 1
+
+    @property
+    def keeps_assumptions(self) -> bool:
+        """Whether faults, operators and users keep the assumptions of tier A, apart from the event in `damage`."""
+        return self.strict or bool(self.damage)
+
+    def allows(self, situation: str) -> bool:
+        """Whether this situation of tier B may arise (sim/faults/situations.py)."""
+        return not self.keeps_assumptions or situation == self.damage
+
+    def excuse(self, why: str) -> bool:
+        """Whether this reason, which may be "", excuses two users of an address. If so, it is counted."""
+        if not why or self.strict:
+            return False
+        self.excused[why] = self.excused.get(why, 0) + 1
+        return True
 
     def pass_point(self, point: str, host: Host, subject: object) -> None:
         for trap in list(self.traps):
@@ -376,7 +398,8 @@ class World:
         # Replicas may lack the last second, and name an earlier holder of the address instead.
         copied = {number for other in self.hosts.values() for _, number in other.disk.durable.copies}
         leases = host.disk.durable.leases.values()
-        self.doubts.forgotten |= {lease.at for lease in leases if lease.lease not in copied}
+        if not self.strict:
+            self.doubts.forgotten |= {lease.at for lease in leases if lease.lease not in copied}
         host.reborn(f"{host.name}.{self.new_uid(self.rng)}", init)
         self.network.renewed(host.name)
         for hook in self._hooks["wiped"]:
@@ -447,7 +470,7 @@ class World:
                 request = self.requests[effect.request]
                 request.decided = True
                 request.waited = type(event) is not Asked
-        if changes:
+        if changes and not self.strict:
             self.doubts.note(host, changes)
         for hook in self._on_act:
             hook(host, event, effects)

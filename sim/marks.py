@@ -55,6 +55,7 @@ from sim.checkers.base import Checker, frees
 from sim.checkers.idempotence import NETWORK
 from sim.checkers.offered import sources
 from sim.faults import KINDS, plans, snapshots
+from sim.faults.fault import A
 from sim.features import mixed
 from sim.words import name_of
 
@@ -216,10 +217,13 @@ FEATURES = (
 """Situations of runs with all features."""
 
 
-def expected(faults: str, *, features: bool = False) -> list[str]:
+def expected(faults: str, *, features: bool = False, only_a: bool = False) -> list[str]:
     """Every mark that a campaign with these faults should reach."""
     if features:
         own = [mark for feature in mixed() for mark in feature.situations]
+        if only_a:
+            drawn = (name for name, kind in KINDS.items() if kind.tier == A and name != "upgrade")
+            return [*own, *(f"fault {name}" for name in drawn if faults in ("swarm", "all", name))]
         return [*own, *FEATURES, *(f"fault {name}" for name in (*plans.KINDS, *snapshots.KINDS))]
     if faults in ("swarm", "all"):
         return [*SITUATIONS, *(f"fault {name}" for name, kind in KINDS.items() if not kind.mixed)]

@@ -63,7 +63,7 @@ class Operators(Orders):
         """What somebody did last, and when. Nobody repeats it at once."""
         self._former_peers: set[str] = set()
         """The peers that `rejoin` has advised to remove."""
-        self._is_hasty = self._draw.chance(HASTY)
+        self._is_hasty = self._draw.chance(HASTY) and not world.keeps_assumptions
         world.listeners.append(self._answered)
         world.loop.after(ROUND_MS, self._round)
 

@@ -32,6 +32,14 @@ class Plan:
     """Whether groups, spare addresses, DHCP and a second ring take part (sim/features/world.py)."""
     mutant: str = ""
     """The name of a mutant (sim/mutants) to run on; "" is the sound core."""
+    strict: bool = False
+    """Whether the run stays within tier A (sim/profiles.py). It needs `features`."""
+    damage: str = ""
+    """The only event of tier B in a run that is otherwise within tier A. It needs `features`."""
+
+    @property
+    def keeps_assumptions(self) -> bool:
+        return self.strict or bool(self.damage)
 
     @property
     def faulty_ms(self) -> int:
@@ -67,6 +75,8 @@ class Result:
     """The time from the last fault to equal rings."""
     expected_ms: int = 0
     """The time within which 99 % of all runs must converge."""
+    excused: Mapping[str, int] = field(default_factory=dict)
+    """How often an address had two users, by the reason that excuses it. Only runs with all features count that."""
 
     @property
     def checker(self) -> str:

@@ -9,12 +9,14 @@ from typing import TextIO
 from ringipam.api.cluster import Prime
 from ringipam.core.rng import Rng
 from ringipam.model.address import Cidr, Range, address_text, parse_cidr
+from sim import profiles
 from sim.checkers import Violation
 from sim.checkers.base import Checker
+from sim.checkers.convergence import Convergence
 from sim.checkers.healing import ConvergesInTime
 from sim.checkers.recovery import RisesFromEveryRecord
 from sim.cluster import World
-from sim.faults import besides, draw, plans, reboots, schedule, snapshots, upgrades
+from sim.faults import KINDS, Fault, besides, draw, plans, reboots, schedule, snapshots, upgrades
 from sim.features.world import RANGES, Features, second_ring
 from sim.host import Host
 from sim.limits import small_limits
@@ -45,6 +47,8 @@ REST = 300
 """The share of seeds, in per mille, that get time without requests at the end."""
 REST_MS = 70_000
 """A fragment goes home after 30 rounds of housekeeping, and may uncover another."""
+REBOOTS = 300
+"""The share of seeds, in per mille, in which machines reboot in the strict profile and the damage profile."""
 WHAT_IF = 50
 """The share of seeds, in per mille, that build a second peer from the disk at every change."""
 
@@ -77,17 +81,23 @@ class _Wanting(Checker):
 class Run:
     """A run that has not started, so that watchers can be added and its faults and requests inspected.
 
-    Raises RequestError for a plan with a mutant that does not exist.
+    Raises RequestError for a plan with a mutant that does not exist, or with a fault that its profile rules out.
     """
 
     def __init__(self, plan: Plan, trace_file: TextIO | None = None, *, checked: bool = True) -> None:
         """Runs that are not `checked` measure speed."""
         if plan.mutant:
             known(plan.mutant)
+        profiles.check(plan)
         self.plan = plan
         rng = Rng(plan.seed)
         self.world = world = _world(plan, rng.fork(), Trace(trace_file), checked)
         world.orders.tidies = True
+        world.strict, world.damage = plan.strict, plan.damage
+        for checker in profiles.standard_checkers(world) if plan.strict and checked else ():
+            world.watch(checker)
+        if plan.damage and checked:
+            world.watch(Convergence(world))
         various = variety(plan.seed)
         world.small_limits = various.small_limits
         self._start_rng = rng.fork()
@@ -105,31 +115,17 @@ class Run:
             all_end=various.housekeeping_ms > 0,
             timeout_ms=SHORT_WAITS_MS if plan.features else WAITS_MS,
         )
+        if plan.keeps_assumptions:
+            self.users.shared_ids = 0  # ids of containers are unique
         self.features = Features(world, plan) if plan.features else None
         faults_rng = rng.fork()
-        if plan.only is not None:
-            self.faults = list(plan.only)
-        else:
-            self.faults = draw(faults_rng, plan.faults, list(world.hosts), plan.faulty_ms)
-            if various.added and plan.faults in ("swarm", "careful", "all"):
-                more = besides(world.stream("ranges"), "range-add", various.added, list(world.hosts), plan.faulty_ms)
-                self.faults = sorted([*self.faults, *more], key=lambda fault: fault.at_ms)
-            if self.features is not None:
-                for kind in snapshots.KINDS | reboots.KINDS if plan.faults in ("swarm", "careful", "all") else ():
-                    own = world.stream(kind)
-                    self.faults += besides(own, kind, own.chance(snapshots.SHARE), list(world.hosts), plan.faulty_ms)
-                changes = plans.changes(world.stream("changes"), list(world.hosts), plan.quiet_ms, plan.faulty_ms)
-                later = [replace(fault, at_ms=fault.at_ms and fault.at_ms + plan.quiet_ms) for fault in self.faults]
-                self.faults = sorted([*later, *changes], key=lambda fault: fault.at_ms)
-            if plan.released:
-                changes = upgrades(world.stream("upgrades"), list(world.hosts), plan.faulty_ms)
-                self.faults = sorted([*self.faults, *changes], key=lambda fault: fault.at_ms)
+        self.faults = _faults(world, plan, faults_rng) if plan.only is None else list(plan.only)
         self.planners = None
         if plan.copies and plan.asks is None and not plan.features and world.stream("planned").chance(PLANNED):
             self.planners = Planners(world, world.loop.now + plan.faulty_ms)
             assert isinstance(self.users, Users)
             self.users.pooled = 200
-        if rng.chance(WHAT_IF) and checked and not plan.features:
+        if rng.chance(WHAT_IF) and checked and (plan.strict or not plan.features):
             world.watch(RisesFromEveryRecord(world))
         self.rests = (rng.chance(REST) and world.housekeeping_ms == FAST_HOUSEKEEPING_MS) or various.housekeeping_ms > 0
         """Whether the run ends with time for housekeeping to finish."""
@@ -185,12 +181,35 @@ class Run:
             dict(sorted(world.marks.items())),
             healing.took_ms if healing else None,
             healing.expected_ms if healing else 0,
+            dict(sorted(world.excused.items())),
         )
 
 
 def run(plan: Plan, trace_file: TextIO | None = None) -> Result:
     """Run a plan to its end or its first violation."""
     return Run(plan, trace_file).complete()
+
+
+def _faults(world: World, plan: Plan, rng: Rng) -> list[Fault]:
+    """Draw the faults of a run, in the order in which they strike."""
+    hosts, is_swarm = list(world.hosts), plan.faults in ("swarm", "careful", "all")
+    faults = draw(rng, plan.faults, hosts, plan.faulty_ms, only_a=plan.keeps_assumptions)
+    if is_swarm:
+        faults += besides(world.stream("ranges"), "range-add", variety(plan.seed).added, hosts, plan.faulty_ms)
+        faults.sort(key=lambda fault: fault.at_ms)
+    if plan.features:
+        rare = reboots.KINDS if plan.keeps_assumptions else snapshots.KINDS | reboots.KINDS
+        for kind in rare if is_swarm else ():
+            own = world.stream(kind)
+            times = own.chance(REBOOTS if plan.keeps_assumptions else snapshots.SHARE)
+            faults += besides(own, kind, times, hosts, plan.faulty_ms)
+        if plan.damage in KINDS:
+            faults += besides(world.stream("damage"), plan.damage, 1, hosts, plan.faulty_ms)
+        faults = [replace(fault, at_ms=fault.at_ms and fault.at_ms + plan.quiet_ms) for fault in faults]
+        faults += plans.changes(world.stream("changes"), hosts, plan.quiet_ms, plan.faulty_ms)
+    if plan.released:
+        faults += upgrades(world.stream("upgrades"), hosts, plan.faulty_ms)
+    return sorted(faults, key=lambda fault: fault.at_ms)
 
 
 def _world(plan: Plan, rng: Rng, trace: Trace, checked: bool) -> World:
@@ -213,6 +232,8 @@ def _world(plan: Plan, rng: Rng, trace: Trace, checked: bool) -> World:
     if plan.features:
         address_range, codec, excluded, checked = RANGES[plan.seed % len(RANGES)], False, (), False
         quarantine_ms = rng.pick((2_000, 30_000))
+    if plan.keeps_assumptions:
+        misled = ""  # all hosts are configured alike
     apart = second_ring(plan)
     linked = None
     if various.sparse:

@@ -11,6 +11,7 @@ from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, ClaimAddre
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, family_of, parse_address, parse_cidr, to_address
+from sim import profiles
 from sim.faults import KINDS, Fault
 from sim.run import Plan, Result, Run
 from sim.workload import Ask
@@ -44,6 +45,8 @@ def dump(run: Run, result: Result) -> str:
         "copies": plan.copies,
         **({"released": plan.released} if plan.released else {}),
         **({"features": True, "swarm": plan.faults == "swarm"} if plan.features else {}),
+        **({"strict": True} if plan.strict else {}),
+        **({"damage": plan.damage} if plan.damage else {}),
         "mutant": plan.mutant or None,
         "without": list(plan.without),
         "violation": result.violation,
@@ -86,7 +89,10 @@ def _plan(data: object) -> Plan:
         released=_text(data, "released") if "released" in data else "",
         features=_flag(data, "features") if "features" in data else False,
         mutant=_text(data, "mutant") if data.get("mutant") is not None else "",
+        strict=_flag(data, "strict") if "strict" in data else False,
+        damage=_text(data, "damage") if "damage" in data else "",
     )
+    profiles.check(plan)
     late = [fault for fault in plan.only or () if fault.at_ms >= plan.faults_end_ms]
     if late:
         raise RequestError(f"{late[0].kind} at {late[0].at_ms} ms: faults end at {plan.faults_end_ms} ms")

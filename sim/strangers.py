@@ -13,6 +13,7 @@ from ringipam.api.leases import AllocateBlock, ClaimAddress
 from ringipam.core.space.needs import OWN
 from ringipam.model.address import Range, address_text, parse_cidr
 from sim.checkers.base import Checker, answers
+from sim.faults.situations import DEVICES
 
 if TYPE_CHECKING:
     from sim.checkers.use import EachAddressHasOneUser
@@ -39,7 +40,8 @@ class NobodyGetsTheAddressOfADevice(Checker):
         self._watched_ms: dict[str, int] = {}
         """Since when each core knows its network."""
         world.watch(self)
-        world.loop.after(1, self._change)
+        if world.allows(DEVICES):
+            world.loop.after(1, self._change)
         for name in world.hosts:
             world.loop.after(1, self._begin, name)
 

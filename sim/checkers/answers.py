@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.host import LookAround
+from ringipam.features.machines.requests import ServeDhcp
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:
@@ -11,12 +13,14 @@ if TYPE_CHECKING:
 
 SLACK_MS = 5_000
 """Slow disks delay an answer by less than this. Pauses and hanging syncs are waited out."""
+PARKED_MS = 5_000
+"""The daemon asks for changes, and gets its answer after this time if there are none."""
 
 
 class EveryRequestAnswered(Checker):
     def asked(self, request: Request) -> None:
         verb = request.verb
-        timeout = getattr(verb, "timeout_ms", 0)
+        timeout = PARKED_MS if isinstance(verb, LookAround | ServeDhcp) else getattr(verb, "timeout_ms", 0)
         self.world.loop.after(timeout + SLACK_MS, self._look, request)
 
     def _look(self, request: Request) -> None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
+from ringipam.api.request import Verb
 from ringipam.core.durable import PutLease
 from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
+from ringipam.model.lease import TICKET
 from sim.checkers.base import Checker, parts
 
 if TYPE_CHECKING:
@@ -26,10 +28,7 @@ class EveryLeaseWasAskedFor(Checker):
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         waiting = self._waiting.setdefault(host.name, {})
         if type(event) is Asked:
-            wanted = parts(event.verb)
-            waiting[event.request] = [
-                one.id for one in wanted if isinstance(one, Allocate | AllocateBlock | ClaimAddress)
-            ]
+            waiting[event.request] = [_holder(one) for one in parts(event.verb)]
         elif type(event) is Cancelled:
             waiting.pop(event.request, None)
         for effect in effects:
@@ -46,3 +45,9 @@ class EveryLeaseWasAskedFor(Checker):
 
     def crashed(self, host: Host) -> None:
         self._waiting.pop(host.name, None)
+
+
+def _holder(verb: Verb) -> str:
+    """The id for which a request wants a lease, or "". A request with a ticket has its address by routes."""
+    wants = isinstance(verb, Allocate | AllocateBlock | ClaimAddress) or TICKET in getattr(verb, "labels", ())
+    return getattr(verb, "id", "") if wants else ""

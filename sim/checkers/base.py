@@ -10,7 +10,7 @@ from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
 from ringipam.core.events import Effect, Event
 from ringipam.core.space.rivals import RIVAL
-from ringipam.model.lease import LASTING
+from ringipam.model.lease import LASTING, spare_pool
 
 if TYPE_CHECKING:
     from ringipam.model.lease import Lease
@@ -47,8 +47,12 @@ def parts(verb: Verb) -> tuple[Verb, ...]:
 
 
 def containers(request: Request) -> list[tuple[Verb, Leased]]:
-    """Like `answers`, without the leases of users and machines. Those are not bound to the host that answers."""
-    return [(verb, leased) for verb, leased in answers(request) if leased.lease.class_ not in LASTING]
+    """Like `answers`, without the leases of users and machines. Those are not bound to the host that answers.
+
+    Spare addresses are left out too, as their host ends them without a release (`ReleasesFreeTheirOwn`).
+    """
+    found = answers(request)
+    return [(verb, one) for verb, one in found if one.lease.class_ not in LASTING and not spare_pool(one.lease.id)]
 
 
 def answers(request: Request) -> list[tuple[Verb, Leased]]:

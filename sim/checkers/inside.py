@@ -72,6 +72,8 @@ class LeasesInsidePossession(Checker):
 
     def _look(self, host: Host, lease: Lease) -> None:
         assert host.peer is not None
+        if lease.ticket and not any(lease.at in one.range for one in host.peer.ranges):
+            return  # it is unique by routes, until a range is added over it
         ring, carried = host.peer.ring, self._carried.get(host.name, set())
         if ring is not None and ring.at(lease.at).owner == host.settings.peer:
             carried.discard(lease.lease)

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ringipam.api.cluster import Apply
 from ringipam.api.leases import Release
 from ringipam.api.request import Verb
 from ringipam.core.wire.members import Standing
 from ringipam.features.machines.requests import RemoveMachine
-from ringipam.model.address import address_text
-from ringipam.model.lease import LASTING, machine_of
+from ringipam.model.address import address_text, parse_address
+from ringipam.model.lease import LASTING, group_id, machine_of
 from sim.checkers.base import Checker, answers
 
 if TYPE_CHECKING:
@@ -29,17 +30,26 @@ class LastingLeasesLast(Checker):
         self._held: dict[int, Lease] = {}  # address → who was told that they have it, and has not asked for its release
         self._releases: list[Request] = []
         self._started_ms = 0
+        self._planned: set[tuple[str, int]] = set()
+        """The groups and their addresses in the latest plan. A plan without an address asks for its release."""
 
     def restarted(self, host: Host) -> None:
         self._started_ms = self.world.loop.now
 
     def asked(self, request: Request) -> None:
         verb = request.verb
-        if isinstance(verb, Release):
+        if isinstance(verb, Apply):
+            addresses = ((name, text) for name, group in verb.plan.group.items() for text in group.addresses)
+            self._planned = {(group_id(name), parse_address(text.partition("/")[0])) for name, text in addresses}
+            self._held = {at: lease for at, lease in self._held.items() if self._is_wanted(lease)}
+        elif isinstance(verb, Release | RemoveMachine):
             self._releases.append(request)
             for address, lease in list(self._held.items()):
                 if ends(verb, lease):
                     del self._held[address]
+
+    def _is_wanted(self, lease: Lease) -> bool:
+        return lease.class_ != "group" or (lease.id, lease.at) in self._planned
 
     def answered(self, request: Request) -> None:
         if self.world.hosts[request.host].stranger:
@@ -50,7 +60,8 @@ class LastingLeasesLast(Checker):
                 self.fail(f"{request.host} gave {lease.address} to {lease.id}, and {held.id} still has it")
             if lease.class_ in LASTING:
                 self._count_copies(request.host, lease)
-                if not any(self._may_have_ended(other, request, lease) for other in self._releases):
+                may_have_ended = any(self._may_have_ended(other, request, lease) for other in self._releases)
+                if self._is_wanted(lease) and not may_have_ended:
                     self._held[lease.at] = lease
 
     def _may_have_ended(self, release: Request, request: Request, lease: Lease) -> bool:

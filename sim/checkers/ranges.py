@@ -68,7 +68,7 @@ class NewRangesAreKnownToTwo(Checker):
 
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
-            if type(change) is PutLease and not host.stranger:
+            if type(change) is PutLease and not host.stranger and not change.lease.ticket:  # or it is by routes
                 at = change.lease.at
                 if not any(at in one.range for one in self.world.founded):
                     self._look(host, at)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from ringipam.core.events import Asked, Reply
 from ringipam.core.settings import name_of
 from ringipam.features.routes.requests import FindRoutes
+from ringipam.model.plan import read_documents
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:
@@ -31,6 +32,9 @@ class RoutesLeadToTheContainers(Checker):
         assert host.peer is not None
         if any(address in one for one in host.settings.excluded):
             return False
+        pools = read_documents(host.peer.shared.contents).pool.values()
+        if any(pool.announce and address in pool.subnet.range for pool in pools):
+            return False  # it is reached in the network of the hosts, without a route
         return host.peer.ring is not None and name_of(host.peer.ring.at(address).owner) == host.name
 
 

@@ -9,7 +9,7 @@ from ringipam.api.leases import Reconcile
 from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Asked, Effect, Event, Reply
-from ringipam.model.lease import Lease
+from ringipam.model.lease import Lease, spare_pool
 from sim.checkers.base import Checker, frees, restores
 
 if TYPE_CHECKING:
@@ -48,6 +48,9 @@ class ReleasesFreeTheirOwn(Checker):
     def _look(self, host: Host, verb: Verb | None, lease: Lease | None) -> None:
         if lease is None:
             self.fail(f"{host.name} frees a lease it does not hold")
+        configured = getattr(verb, "configured", None)
+        if spare_pool(lease.id) and configured is not None and configured.isdisjoint(range(*lease.span)):
+            return  # the daemon says that it has taken this spare address down
         if verb is None or not frees(verb, lease):
             said = "a list of the living" if isinstance(verb, Reconcile) else verb  # a set has no order of its own
             self.fail(f"{host.name} frees {lease.address}, the lease {lease.lease} of {lease.id}, on {said}")

@@ -13,7 +13,7 @@ This is judged by what happens outside of the core. Somebody uses an address
 Only tier B and the known limits of docs/safety.md are excused (`Lapse`), and only until the host in
 question has noticed and could be heard for a while. Some promises hold even then: addresses that were taken over rest,
 an owner that was told of a lease does not issue its addresses, and those in `promises`. And what was excused
-must be shown as a conflict, so that operators can end it.
+must be shown as a conflict, so that operators can end it. The strict profile excuses nothing.
 """
 
 from __future__ import annotations
@@ -256,7 +256,7 @@ class EachAddressHasOneUser(Checker):
             # A group that moves to another host is no new holder, and no conflict may keep it from a takeover.
             if self._agree(new, old) or (new.kind == "group" and old.lease is not None and pair in self._excused):
                 continue
-            if not self._excuse(shared.start, new, old):
+            if not self.world.excuse(self._excuse(shared.start, new, old)):
                 self.fail(f"{address_text(shared.start)} is used by the {new}, and by the {old}")
             self._excused.add(pair)
 

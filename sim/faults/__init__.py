@@ -20,10 +20,12 @@ from sim.faults import (
     reboots,
     snapshots,
 )
-from sim.faults.fault import Fault, Kind
+from sim.faults.fault import A, Fault, Kind
+from sim.faults.losses import is_repairing
 
 __all__ = ["KINDS", "Fault", "besides", "draw", "schedule", "upgrades"]
 
+AGAIN_MS = 1_000
 BEGINNING_MS = 4_000
 """The time in which the ring is formed. In some seeds most faults strike then."""
 
@@ -42,7 +44,7 @@ KINDS: dict[str, Kind] = {
 }
 
 
-def draw(rng: Rng, wanted: str, hosts: Sequence[str], until_ms: int) -> list[Fault]:
+def draw(rng: Rng, wanted: str, hosts: Sequence[str], until_ms: int, *, only_a: bool = False) -> list[Fault]:
     """Draw the faults of one run. In a swarm each seed has a random subset of the kinds (Groce et al., ISSTA 2012).
 
     `careful` is a swarm without false claims that a host is off.
@@ -54,6 +56,8 @@ def draw(rng: Rng, wanted: str, hosts: Sequence[str], until_ms: int) -> list[Fau
         kinds = kinds if rng.chance(150) else [kind for kind in kinds if rng.chance(250)]
     elif wanted != "all":
         kinds = wanted.split(",")
+    if only_a:
+        kinds = [name for name in kinds if KINDS[name].tier == A]
     if not kinds:
         return []
     early = rng.pick((0, 0, 300, 700))
@@ -101,6 +105,17 @@ def _strike(world: World, fault: Fault) -> None:
     hosts = tuple(host for host in fault.hosts if host in world.hosts)
     if len(hosts) < (kind.hosts or 1):
         return
+    if fault.kind not in plans.KINDS and is_repairing(world):
+        return
+    traps = len(world.traps)
     if kind.strike(world, replace(fault, hosts=hosts)):
         world.disturbed()
         world.mark(f"fault {fault.kind}")
+    elif fault.kind == world.damage and len(world.traps) == traps:
+        world.loop.after(AGAIN_MS, _strike_again, world, fault)
+
+
+def _strike_again(world: World, fault: Fault) -> None:
+    """The one event of the damage profile waits until it can happen."""
+    if not world.healing:
+        _strike(world, fault)

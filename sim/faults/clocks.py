@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from sim.cluster import World
-from sim.faults.fault import Fault, Kind
+from sim.faults.fault import A, Fault, Kind
+
+DRIFT_MAX = 45
+"""In per mille. Two such clocks are within 10 % of each other's speed, as groups assume."""
 
 
 def _skew(world: World, fault: Fault) -> bool:
@@ -15,7 +18,10 @@ def _skew(world: World, fault: Fault) -> bool:
 
 def _drift(world: World, fault: Fault) -> bool:
     """Run a clock up to 6 % too fast or too slow."""
-    world.hosts[fault.hosts[0]].clock.set(world.loop.now, rate=1000 + (fault.strength - 15) * 4)
+    drift = (fault.strength - 15) * 4
+    if world.keeps_assumptions:
+        drift = max(-DRIFT_MAX, min(drift, DRIFT_MAX))
+    world.hosts[fault.hosts[0]].clock.set(world.loop.now, rate=1000 + drift)
     return fault.strength != 15
 
 
@@ -40,8 +46,8 @@ def _back(world: World, fault: Fault) -> bool:
 
 
 KINDS: dict[str, Kind] = {
-    "clock-skew": Kind(_skew, "hosts' clocks are minutes to an hour apart", None, standing=True),
-    "clock-drift": Kind(_drift, "a clock runs up to 6 % too fast or too slow"),
-    "clock-forward": Kind(_forward, "a host is restarted with its clock minutes ahead"),
-    "clock-back": Kind(_back, "a host is restarted with its clock minutes behind"),
+    "clock-skew": Kind(A, _skew, "hosts' clocks are minutes to an hour apart", None, standing=True),
+    "clock-drift": Kind(A, _drift, "a clock runs up to 6 % too fast or too slow"),
+    "clock-forward": Kind(A, _forward, "a host is restarted with its clock minutes ahead"),
+    "clock-back": Kind(A, _back, "a host is restarted with its clock minutes behind"),
 }

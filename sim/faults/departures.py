@@ -10,7 +10,9 @@ from ringipam.core.events import Send
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.rounds import AskRemoval, PromiseRemoval, RoundOver
 from sim.cluster import World
-from sim.faults.fault import Fault, Kind, crash_for, ring_everywhere
+from sim.faults.fault import A, B, Fault, Kind, crash_for, ring_everywhere
+from sim.faults.losses import may_lose
+from sim.faults.situations import OVERLAPS
 from sim.host import Host
 
 STAY = 2
@@ -52,13 +54,13 @@ def _insist(world: World, host: Host, then: str) -> None:
 
 def _removal(world: World, fault: Fault) -> bool:
     """One or two hosts die for good and are removed, by one operator or by two at once."""
-    dead = spare(world, fault, 1 + fault.strength % 2)
-    if not dead:
+    dead = spare(world, fault, 1 if world.keeps_assumptions else 1 + fault.strength % 2)
+    if not dead or not may_lose(world):
         return False
     for host in dead:
         world.orders.kill(host)
     helpers = others(world)
-    for number, helper in enumerate(helpers[-1 - fault.strength % 3 % 2 :]):
+    for number, helper in enumerate(helpers[-1 - fault.strength % 3 % 2 * world.allows(OVERLAPS) :]):
         delay = 1 + number * fault.strength * 20 + (fault.for_ms // 4 if fault.strength % 4 else 0)
         world.loop.after(delay, world.orders.remove, helper.name, *(host.settings.peer for host in dead))
     return True
@@ -145,8 +147,8 @@ def _crash_promised(world: World, fault: Fault) -> bool:
 
 
 KINDS: dict[str, Kind] = {
-    "leave": Kind(_leave, "a host leaves, perhaps over a crash; it is stopped, stays, or rejoins", None),
-    "removal": Kind(_removal, "hosts die for good and are removed by one operator or two", None),
-    "removal-again": Kind(_removal_again, "a host dies while it removes a dead one; another removes both", None),
-    "crash-promised": Kind(_crash_promised, "a member crashes just after it has promised a removal", None),
+    "leave": Kind(A, _leave, "a host leaves, perhaps over a crash; it is stopped, stays, or rejoins", None),
+    "removal": Kind(A, _removal, "hosts die for good and are removed by one operator or two", None),
+    "removal-again": Kind(B, _removal_again, "a host dies while it removes a dead one; another removes both", None),
+    "crash-promised": Kind(A, _crash_promised, "a member crashes just after it has promised a removal", None),
 }

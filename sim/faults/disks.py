@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sim.cluster import World
 from sim.disk import CALM_DELAY_MS
-from sim.faults.fault import Fault, Kind, crash_for
+from sim.faults.fault import A, Fault, Kind, crash_for
 
 
 def _fails(world: World, fault: Fault) -> bool:
@@ -43,9 +43,9 @@ def _unreadable(world: World, fault: Fault) -> bool:
 
 
 KINDS: dict[str, Kind] = {
-    "disk-fails": Kind(_fails, "commits fail; some are found on the disk all the same"),
-    "disk-full": Kind(_full, "commits fail for lack of room"),
-    "disk-slow": Kind(_slow, "syncs take up to half a second"),
-    "disk-stalls": Kind(_stalls, "syncs hang for seconds"),
-    "disk-unreadable": Kind(_unreadable, "a crashed host cannot read its disk for a while"),
+    "disk-fails": Kind(A, _fails, "commits fail; some are found on the disk all the same"),
+    "disk-full": Kind(A, _full, "commits fail for lack of room"),
+    "disk-slow": Kind(A, _slow, "syncs take up to half a second"),
+    "disk-stalls": Kind(A, _stalls, "syncs hang for seconds"),
+    "disk-unreadable": Kind(A, _unreadable, "a crashed host cannot read its disk for a while"),
 }

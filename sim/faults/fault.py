@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
-from typing import NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from ringipam.core.durable import Stored
 from sim.cluster import World
+from sim.faults.losses import is_repairing
+
+A: Final = "A"
+B: Final = "B"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +29,8 @@ class Fault:
 
 
 class Kind(NamedTuple):
+    tier: Literal["A", "B"]
+    """Its tier in docs/safety.md. A fault of tier A leaves out its worse variants if `World.keeps_assumptions`."""
     strike: Callable[[World, Fault], bool]
     """Returns whether the fault struck. Traps return False and set their mark later."""
     does: str
@@ -43,7 +49,7 @@ class Kind(NamedTuple):
 
 def crash_for(world: World, host: str, for_ms: int) -> bool:
     """Crash a host and restart it after `for_ms`."""
-    if not world.hosts[host].up:
+    if not world.hosts[host].up or is_repairing(world):
         return False
     world.crash(host)
     world.loop.after(for_ms, world.restart, host)
@@ -51,6 +57,8 @@ def crash_for(world: World, host: str, for_ms: int) -> bool:
 
 
 def cut_for(world: World, one: str, other: str, for_ms: int, *, both: bool = True) -> None:
+    if is_repairing(world):
+        return
     world.cut(one, other, both=both)
     world.loop.after(for_ms, _mend, world, one, other, both)
 

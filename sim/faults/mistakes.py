@@ -8,7 +8,7 @@ from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
 from sim.cluster import World
 from sim.faults.departures import STAY, others, spare
-from sim.faults.fault import Fault, Kind, crash_for, cut_for
+from sim.faults.fault import A, B, Fault, Kind, crash_for, cut_for
 from sim.faults.network import isolate
 from sim.host import Host
 
@@ -154,16 +154,16 @@ def _verify(world: World, fault: Fault) -> bool:
 
 KINDS: dict[str, Kind] = {
     "wrong-removal": Kind(
-        _wrong_removal, "a host that is only away is removed by a wrong --off or --force", None, mistake=True
+        B, _wrong_removal, "a host that is only away is removed by a wrong --off or --force", None, mistake=True
     ),
     "careful-removal": Kind(
-        _careful_removal, "an operator tries to remove a host that is only away, without --off", None
+        A, _careful_removal, "an operator tries to remove a host that is only away, without --off", None
     ),
-    "switched-on-again": Kind(_switched_on_again, "a host that was off comes back while its removal waits", None),
-    "rollback": Kind(_rollback, "a disk goes back to what it was seconds before", None),
-    "clone": Kind(_clone, "a second host runs from a copy of a disk", None),
-    "rejoin": Kind(_rejoin, "a host whose disk was rolled back begins anew", None),
+    "switched-on-again": Kind(B, _switched_on_again, "a host that was off comes back while its removal waits", None),
+    "rollback": Kind(B, _rollback, "a disk goes back to what it was seconds before", None),
+    "clone": Kind(B, _clone, "a second host runs from a copy of a disk", None),
+    "rejoin": Kind(B, _rejoin, "a host whose disk was rolled back begins anew", None),
     "verify": Kind(
-        _verify, "after a start, hosts wait until a peer confirms that their data is current", None, standing=True
+        A, _verify, "after a start, hosts wait until a peer confirms that their data is current", None, standing=True
     ),
 }

@@ -13,7 +13,7 @@ from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Introduced
 from ringipam.core.wire.space import Denied, Grant
 from sim.cluster import World
-from sim.faults.fault import Fault, Kind, crash_for
+from sim.faults.fault import A, Fault, Kind, crash_for
 from sim.faults.network import isolate
 from sim.faults.processes import KINDS as PROCESSES
 from sim.host import Host
@@ -139,39 +139,44 @@ def _founder(world: World, fault: Fault) -> bool:
 
 
 KINDS: dict[str, Kind] = {
-    "isolate-founder": Kind(_founder, "the host that founds the ring is cut off", 0, standing=True),
+    "isolate-founder": Kind(A, _founder, "the host that founds the ring is cut off", 0, standing=True),
     "crash-at-adoption": Kind(
-        _ambush("commit", _records_cluster, _crash), "a crash just before a new ring is durable", 0, standing=True
+        A, _ambush("commit", _records_cluster, _crash), "a crash just before a new ring is durable", 0, standing=True
     ),
     "crash-at-promise": Kind(
+        A,
         _ambush("done", _sends(Promise, Accepted), _crash),
         "an elector crashes just after its promise",
         0,
         standing=True,
     ),
     "crash-at-grant": Kind(
-        _ambush("effect", _sends(Grant), _crash_before_sending), "a donor crashes with a grant durable and unsent", 0
+        A, _ambush("effect", _sends(Grant), _crash_before_sending), "a donor crashes with a grant durable and unsent", 0
     ),
     "crash-after-grant": Kind(
-        _ambush("done", _sends(Grant), _crash), "a donor crashes just after it has sent a grant", 0
+        A, _ambush("done", _sends(Grant), _crash), "a donor crashes just after it has sent a grant", 0
     ),
-    "crash-giving": Kind(_ambush("commit", _gives, _crash), "a donor crashes before its grant is durable", 0),
-    "crash-given": Kind(_ambush("durable", _gives, _crash), "a donor crashes as soon as its grant is durable", 0),
+    "crash-giving": Kind(A, _ambush("commit", _gives, _crash), "a donor crashes before its grant is durable", 0),
+    "crash-given": Kind(A, _ambush("durable", _gives, _crash), "a donor crashes as soon as its grant is durable", 0),
     "crash-committing": Kind(
-        _ambush("committing", _records(PutTokens), _crash), "a crash while the disk writes a change of the ring", 0
+        A, _ambush("committing", _records(PutTokens), _crash), "a crash while the disk writes a change of the ring", 0
     ),
-    "crash-gaining": Kind(_ambush("commit", _gains, _crash), "an asker crashes before a grant to it is durable", 0),
-    "crash-gained": Kind(_ambush("durable", _gains, _crash), "an asker crashes as soon as a grant to it is durable", 0),
-    "pause-at-grant": Kind(_ambush("effect", _sends(Grant), _pause), "a donor pauses while it sends a grant", 0),
+    "crash-gaining": Kind(A, _ambush("commit", _gains, _crash), "an asker crashes before a grant to it is durable", 0),
+    "crash-gained": Kind(
+        A, _ambush("durable", _gains, _crash), "an asker crashes as soon as a grant to it is durable", 0
+    ),
+    "pause-at-grant": Kind(A, _ambush("effect", _sends(Grant), _pause), "a donor pauses while it sends a grant", 0),
     "cut-at-grant": Kind(
-        _ambush("done", _sends(Grant), _isolate), "a donor is cut off just after it has sent a grant", 0
+        A, _ambush("done", _sends(Grant), _isolate), "a donor is cut off just after it has sent a grant", 0
     ),
-    "crash-at-witness": Kind(_ambush("done", _sends(Introduced), _crash), "a newcomer's witness crashes", 0),
-    "crash-leasing": Kind(_ambush("commit", _records(PutLease), _crash), "a crash before a lease is durable", 0),
-    "crash-leased": Kind(_ambush("durable", _records(PutLease), _crash), "a crash between a lease and its answer", 0),
+    "crash-at-witness": Kind(A, _ambush("done", _sends(Introduced), _crash), "a newcomer's witness crashes", 0),
+    "crash-leasing": Kind(A, _ambush("commit", _records(PutLease), _crash), "a crash before a lease is durable", 0),
+    "crash-leased": Kind(
+        A, _ambush("durable", _records(PutLease), _crash), "a crash between a lease and its answer", 0
+    ),
     "crash-releasing": Kind(
-        _ambush("durable", _records(DropLease), _crash), "a crash between a release and its answer", 0
+        A, _ambush("durable", _records(DropLease), _crash), "a crash between a release and its answer", 0
     ),
-    "lose-grants": Kind(_drop(Grant), "grants are lost on the way", 0),
-    "lose-denials": Kind(_drop(Denied), "denials are lost on the way", 0),
+    "lose-grants": Kind(A, _drop(Grant), "grants are lost on the way", 0),
+    "lose-denials": Kind(A, _drop(Denied), "denials are lost on the way", 0),
 }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sim.cluster import World
-from sim.faults.fault import Fault, Kind, cut_for
+from sim.faults.fault import A, Fault, Kind, cut_for
 from sim.network import CALM_DELAY_MS
 
 
@@ -121,24 +121,24 @@ def _set_weather(world: World, fault: Fault, attribute: str, bad: object, good: 
 
 
 KINDS: dict[str, Kind] = {
-    "split": Kind(_split, "some hosts are cut off from the rest", None),
-    "isolate": Kind(isolate, "one host is cut off from all others"),
-    "one-way": Kind(_one_way, "one host hears the others, but they do not hear it"),
-    "pair": Kind(_pair, "two hosts lose sight of each other, the rest see both", 2),
-    "bridge": Kind(_bridge, "two halves are connected only through one host", 0),
-    "flap": Kind(_flap, "a link goes down and up several times", 2),
-    "clog": Kind(_clog, "messages of one host are held back and arrive all at once"),
-    "swizzle-clog": Kind(_swizzle_clog, "hosts are clogged one by one and unclogged in another order", None),
-    "loss": Kind(_weather, "messages are lost", 0),
-    "delay-tail": Kind(_weather, "a few messages take seconds, and later ones wait for them", 0),
-    "disorder": Kind(_weather, "messages overtake each other", 0),
-    "copies": Kind(_weather, "messages come twice", 0),
-    "stale-copies": Kind(_weather, "old messages come again, many seconds later, over new links too", 0),
-    "corrupt": Kind(_weather, "frames are damaged or cut short; the link is closed", 0),
-    "queue-overflow": Kind(_queue_overflow, "links hold few messages and lose the rest", 0),
-    "reset": Kind(_reset, "connections between two hosts are torn", 2),
-    "refused-dials": Kind(_weather, "connections cannot be made", 0),
-    "half-open": Kind(_half_open, "dead connections are noticed only after 10 to 20 s", 0),
-    "slow-link": Kind(_slow_link, "one direction of a link is slow", 2),
-    "slow-network": Kind(_slow_network, "every message takes long", 0),
+    "split": Kind(A, _split, "some hosts are cut off from the rest", None),
+    "isolate": Kind(A, isolate, "one host is cut off from all others"),
+    "one-way": Kind(A, _one_way, "one host hears the others, but they do not hear it"),
+    "pair": Kind(A, _pair, "two hosts lose sight of each other, the rest see both", 2),
+    "bridge": Kind(A, _bridge, "two halves are connected only through one host", 0),
+    "flap": Kind(A, _flap, "a link goes down and up several times", 2),
+    "clog": Kind(A, _clog, "messages of one host are held back and arrive all at once"),
+    "swizzle-clog": Kind(A, _swizzle_clog, "hosts are clogged one by one and unclogged in another order", None),
+    "loss": Kind(A, _weather, "messages are lost", 0),
+    "delay-tail": Kind(A, _weather, "a few messages take seconds, and later ones wait for them", 0),
+    "disorder": Kind(A, _weather, "messages overtake each other", 0),
+    "copies": Kind(A, _weather, "messages come twice", 0),
+    "stale-copies": Kind(A, _weather, "old messages come again, many seconds later, over new links too", 0),
+    "corrupt": Kind(A, _weather, "frames are damaged or cut short; the link is closed", 0),
+    "queue-overflow": Kind(A, _queue_overflow, "links hold few messages and lose the rest", 0),
+    "reset": Kind(A, _reset, "connections between two hosts are torn", 2),
+    "refused-dials": Kind(A, _weather, "connections cannot be made", 0),
+    "half-open": Kind(A, _half_open, "dead connections are noticed only after 10 to 20 s", 0),
+    "slow-link": Kind(A, _slow_link, "one direction of a link is slow", 2),
+    "slow-network": Kind(A, _slow_network, "every message takes long", 0),
 }

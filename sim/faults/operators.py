@@ -11,8 +11,12 @@ from ringipam.model.address import parse_cidr
 from ringipam.model.config import Mode, parse_init
 from sim.cluster import World
 from sim.faults.departures import STAY, sends
-from sim.faults.fault import Fault, Kind, crash_for, cut_for, ring_everywhere
+from sim.faults.fault import A, B, Fault, Kind, crash_for, cut_for, ring_everywhere
+from sim.faults.losses import may_lose, may_lose_disk
+from sim.faults.situations import OVERLAPS
 from sim.host import Host
+
+AGAIN_MS = 500
 
 
 def _forget(world: World, fault: Fault) -> bool:
@@ -39,6 +43,11 @@ def _lost_disk(world: World, fault: Fault) -> bool:
     ring.
     """
     host = world.hosts[fault.hosts[0]]
+    if not may_lose_disk(world):
+        world.loop.after(AGAIN_MS, lose_disk_now, world, fault)
+        return False
+    if world.keeps_assumptions:
+        world.traps.clear()  # they would strike during the repair
     lost = len(world.lost_peers)
     strangers = any(other.stranger for other in world.hosts.values())
     if not host.up or strangers or 2 * (lost + 1) >= len(world.hosts) or not ring_everywhere(world):
@@ -49,6 +58,13 @@ def _lost_disk(world: World, fault: Fault) -> bool:
     world.lose_disk(host, parse_init("observer", host.settings.dial) if enough else init)
     world.loop.after(fault.for_ms // 4, world.restart, host.name)
     return True
+
+
+def lose_disk_now(world: World, fault: Fault) -> None:
+    """Strike with a lost disk that had to wait."""
+    if not world.healing and _lost_disk(world, fault):
+        world.disturbed()
+        world.mark(f"fault {fault.kind}")
 
 
 def _foreign_ring(world: World, fault: Fault) -> bool:
@@ -85,7 +101,7 @@ class _Told:
         if host is not self.host or not sends(point, subject, "done", RoundOver):
             return False
         self.world.traps.remove(self)
-        if len(self.world.orders.staying()) > STAY:
+        if len(self.world.orders.staying()) > STAY and may_lose(self.world):
             self.world.mark("who added a range died before all knew of it")
             self.world.disturbed()
             self.world.orders.kill(host)
@@ -118,7 +134,7 @@ def _range_add(world: World, fault: Fault) -> bool:
     staying = [host for host in world.orders.staying() if host.up]
     if world.healing or not staying or not ring_everywhere(world):
         return False
-    adding = [host for host in staying if host.name in fault.hosts][:2] or staying[:1]
+    adding = [host for host in staying if host.name in fault.hosts][: 1 + world.allows(OVERLAPS)] or staying[:1]
     new = ADDED[fault.strength % len(ADDED)]
     for number, host in enumerate(adding):
         world.loop.after(1 + number * (fault.strength % 4) * 10, world.orders.add, host.name, new[number])
@@ -144,10 +160,10 @@ ADDED = tuple(
 """Pairs of ranges for the first and the second operator."""
 
 KINDS: dict[str, Kind] = {
-    "forget": Kind(_forget, "an operator makes a host forget a live peer", 2),
-    "changed-peers": Kind(_changed_peers, "a host is restarted with another list of peers", 2),
-    "lost-disk": Kind(_lost_disk, "a host loses its disk and comes back as a newcomer"),
-    "foreign-ring": Kind(_foreign_ring, "a host of another ring tries to join", 0),
-    "wrong-range": Kind(_wrong_range, "a host with another address range tries to join", 0),
-    "range-add": Kind(_range_add, "a range is added, by one operator or by two at once", None, apart=True),
+    "forget": Kind(A, _forget, "an operator makes a host forget a live peer", 2),
+    "changed-peers": Kind(A, _changed_peers, "a host is restarted with another list of peers", 2),
+    "lost-disk": Kind(A, _lost_disk, "a host loses its disk and comes back as a newcomer"),
+    "foreign-ring": Kind(B, _foreign_ring, "a host of another ring tries to join", 0),
+    "wrong-range": Kind(B, _wrong_range, "a host with another address range tries to join", 0),
+    "range-add": Kind(A, _range_add, "a range is added, by one operator or by two at once", None, apart=True),
 }

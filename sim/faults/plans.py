@@ -9,9 +9,10 @@ from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Reconcile, Release
 from ringipam.core.rng import Rng
 from ringipam.model.address import address_text
-from ringipam.model.plan import Plan, Pool
+from ringipam.model.plan import GROUP_PREFIX, POOL_PREFIX, Plan, Pool
 from sim.cluster import START_MS, World
-from sim.faults.fault import Fault, Kind, cut_for
+from sim.faults.fault import A, Fault, Kind, cut_for
+from sim.faults.situations import OVERLAPS
 from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS, Feature, in_turn
 from sim.workload import BRIDGE, PRINTER
@@ -36,12 +37,24 @@ def _rng(world: World, fault: Fault, host: str) -> Rng:
 def _plan(world: World, fault: Fault, features: Features) -> None:
     """Apply a plan on one host, or two different ones on two hosts at the same time, perhaps while they are parted."""
     is_first = world.loop.now - START_MS <= BEGIN_MS + 1
+    may_overlap = world.allows(OVERLAPS)
+    if not may_overlap and _is_under_way(world):
+        return
     if fault.strength % 3 == 0 and not is_first:
         _part(world, fault)
     of_devices = FIRST_NAME if is_first and world.small_limits else PRINTER
-    for name in fault.hosts[: 1 + fault.strength % 2]:
+    for name in fault.hosts[: 1 + fault.strength % 2 * may_overlap]:
         if world.hosts[name].up:
             in_turn(world, name, Prime(TIMEOUT_MS), Apply(drawn(_rng(world, fault, name), world, of_devices)))
+
+
+def _is_under_way(world: World) -> bool:
+    """Whether the last `apply` has not ended, or some member has not caught up with it."""
+    if any(request.open and isinstance(request.verb, Prime | Apply) for request in world.requests.values()):
+        return True
+    stored = (host.disk.durable.documents for host in world.members())
+    plans = [{name: one[name] for name in one if name.startswith((POOL_PREFIX, GROUP_PREFIX))} for one in stored]
+    return any(plan != plans[0] for plan in plans)
 
 
 def _part(world: World, fault: Fault) -> None:
@@ -142,7 +155,7 @@ def _of_feature(feature: Feature) -> Callable[[World, Fault, Features], None]:
 
 
 KINDS: dict[str, Kind] = {
-    name: Kind(_change(carry_out), f"with `--features`: {does}", apart=True, mixed=True)
+    name: Kind(A, _change(carry_out), f"with `--features`: {does}", apart=True, mixed=True)
     for name, carry_out, does in [
         ("plan", _plan, "an operator applies another address plan, or two do so at once"),
         *((one.fault, _of_feature(one), one.does) for one in mixed() if one.fault),

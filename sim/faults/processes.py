@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from sim.cluster import World
-from sim.faults.fault import Fault, Kind, crash_for, ring_everywhere
+from sim.faults.fault import A, Fault, Kind, crash_for, ring_everywhere
+from sim.faults.losses import may_lose
 from sim.releases import DOWNGRADES
 
 
@@ -92,21 +93,23 @@ def _gone_for_good(world: World, fault: Fault) -> bool:
     gone = sum(1 for other in world.hosts.values() if not other.wanted)
     if not host.up or 2 * (gone + 1) >= len(world.members()) + gone or not ring_everywhere(world):
         return False
+    if not may_lose(world):
+        return False
     host.wanted = False
     world.crash(host.name)
     return True
 
 
 KINDS: dict[str, Kind] = {
-    "crash": Kind(_crash, "a host loses its memory and comes back"),
-    "crash-mid-effects": Kind(_crash_mid_effects, "a crash between two effects of one step"),
-    "crash-in-recovery": Kind(_crash_in_recovery, "a second crash among the first effects after the first"),
-    "crash-loop": Kind(_crash_loop, "a host crashes again and again"),
-    "restart": Kind(_restart, "a host is down for an instant"),
-    "rolling-restart": Kind(_rolling_restart, "all hosts are restarted, one after the other", 0),
-    "upgrade": Kind(_upgrade, "a host restarts, with `--mixed` from the other release", apart=True, mixed=True),
-    "power-loss": Kind(_power_loss, "several hosts crash in one instant", None),
-    "pause": Kind(_pause, "a process pauses, then handles everything that has arrived"),
-    "slow-cpu": Kind(_slow_cpu, "every event is handled late"),
-    "gone-for-good": Kind(_gone_for_good, "a host dies and never comes back"),
+    "crash": Kind(A, _crash, "a host loses its memory and comes back"),
+    "crash-mid-effects": Kind(A, _crash_mid_effects, "a crash between two effects of one step"),
+    "crash-in-recovery": Kind(A, _crash_in_recovery, "a second crash among the first effects after the first"),
+    "crash-loop": Kind(A, _crash_loop, "a host crashes again and again"),
+    "restart": Kind(A, _restart, "a host is down for an instant"),
+    "rolling-restart": Kind(A, _rolling_restart, "all hosts are restarted, one after the other", 0),
+    "upgrade": Kind(A, _upgrade, "a host restarts, with `--mixed` from the other release", apart=True, mixed=True),
+    "power-loss": Kind(A, _power_loss, "several hosts crash in one instant", None),
+    "pause": Kind(A, _pause, "a process pauses, then handles everything that has arrived"),
+    "slow-cpu": Kind(A, _slow_cpu, "every event is handled late"),
+    "gone-for-good": Kind(A, _gone_for_good, "a host dies and never comes back"),
 }

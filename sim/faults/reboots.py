@@ -14,7 +14,7 @@ from sim.checkers.base import Checker
 from sim.checkers.use import EachAddressHasOneUser
 from sim.cluster import World
 from sim.faults import mistakes, operators
-from sim.faults.fault import Fault, Kind, crash_for
+from sim.faults.fault import A, Fault, Kind, crash_for
 from sim.features.feature import TIMEOUT_MS
 from sim.host import Host
 from sim.workload import BRIDGE, OTHERS
@@ -67,22 +67,19 @@ def _reboot(world: World, fault: Fault) -> bool:
             return True
         case 1:
             world.ask(fault.hosts[0], Allocate(f"{BRIDGE}-kept-{fault.at_ms}", None, START_MS, class_=STATIC))
-            world.loop.after(START_MS, _lose_disk, world, fault)
+            world.loop.after(START_MS, operators.lose_disk_now, world, fault)
             return False  # nothing has failed yet
+        case _ if world.keeps_assumptions:
+            return crash_for(world, fault.hosts[0], fault.for_ms)
         case _:
             return mistakes.KINDS["rollback"].strike(world, fault)
 
 
-def _lose_disk(world: World, fault: Fault) -> None:
-    if not world.healing and operators.KINDS["lost-disk"].strike(world, fault):
-        world.disturbed()
-        world.mark(f"fault {fault.kind}")
-
-
 KINDS: dict[str, Kind] = {
     "reboot": Kind(
+        A,
         _reboot,
-        "with `--features`: all machines reboot, or one does with an empty or old disk",
+        "with `--features`: all machines reboot, or one does with an empty disk, or beyond tier A an old one",
         None,
         apart=True,
         mixed=True,

@@ -8,7 +8,7 @@ from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
 from sim.cluster import World
 from sim.faults.departures import STAY, others, spare
-from sim.faults.fault import Fault, Kind, cut_for
+from sim.faults.fault import B, Fault, Kind, cut_for
 from sim.host import Host
 
 SHARE = 120
@@ -88,7 +88,7 @@ def _live_clone(world: World, fault: Fault) -> bool:
 
 
 KINDS: dict[str, Kind] = {
-    name: Kind(strike, f"with `--features`: {does}", None, apart=True, mixed=True)
+    name: Kind(B, strike, f"with `--features`: {does}", None, apart=True, mixed=True)
     for name, strike, does in [
         ("restore-two", _restore_two, "two hosts with old data start, and reach only each other at first"),
         ("restore-apart", _restore_apart, "a host with old data starts while it is cut off, and issues addresses"),

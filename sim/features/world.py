@@ -14,6 +14,7 @@ from ringipam.core.rng import Rng
 from sim.checkers.promises import FormerUsersStay, OldDataIsVerified, RecoveryKeepsWhatWasTold, RecoverySparesTheLiving
 from sim.checkers.renames import RenamedPoolStaysClosed
 from sim.checkers.use import EachAddressHasOneUser
+from sim.faults.situations import DEVICES, TWO_RINGS
 from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS
 from sim.gateways import NamedGateways
@@ -63,11 +64,11 @@ class Features:
         until_ms = world.loop.now + plan.quiet_ms + plan.seconds * 900
         for feature in mixed():
             feature.users(world, plan.seed, world.loop.now + USER_AT_MS, until_ms)
-        if Rng(plan.seed ^ GATEWAYS_STREAM).chance(GATEWAYS):
+        if Rng(plan.seed ^ GATEWAYS_STREAM).chance(GATEWAYS) and world.allows(DEVICES):
             NamedGateways(world, self.uses, self.devices.notice, until_ms)
         if (regrets := Rng(plan.seed ^ REGRETS_STREAM)).chance(REGRETS):
             WaveringUser(world, self.uses, USER_AT_MS)
-            if plan.faults == "swarm" and not apart:
+            if plan.faults == "swarm" and not apart and not plan.keeps_assumptions:
                 if regrets.chance(400):
                     UnheardRemovalIsInDoubt(world, self.uses, USER_AT_MS)
                 elif regrets.chance(400):
@@ -81,6 +82,7 @@ class Features:
 
 def second_ring(plan: Plan) -> tuple[str, ...]:
     """The hosts that form a second ring, if there is one."""
-    exists = plan.features and plan.hosts > 3 and Rng(plan.seed ^ SECOND_RING_STREAM).chance(SECOND_RING)
+    is_drawn = Rng(plan.seed ^ SECOND_RING_STREAM).chance(SECOND_RING)
+    exists = plan.features and plan.hosts > 3 and (plan.damage == TWO_RINGS if plan.keeps_assumptions else is_drawn)
     last = (f"h{plan.hosts - 1}", f"h{plan.hosts}") if exists else ()
     return tuple(name for name in last if name not in plan.without)

@@ -11,6 +11,7 @@ from ringipam.core.rng import Rng
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import Range, address_text
 from sim.checkers.use import OFFER, EachAddressHasOneUser, Use
+from sim.faults.situations import OVERLAPS
 from sim.features.feature import TIMEOUT_MS, Feature, in_turn
 from sim.features.machines.daemon import POOL, Servers
 from sim.features.machines.hardware import mac_of, machine_with
@@ -58,7 +59,8 @@ class DhcpServers(Servers):
     def _promised(self, host: Host) -> dict[int, str]:
         """A machine that was removed goes on to use its address (S38)."""
         world, ring = self.world, host.disk.durable.meta.get("cluster")
-        if self._pool is None or self.uses.lapses or world.doubts.copies or world.clocks_stepped:
+        is_in_doubt = self.uses.lapses or world.doubts.copies or world.clocks_stepped
+        if self._pool is None or (is_in_doubt and not world.strict):
             return {}
         return {
             address: f"DHCP client {use.holder}"
@@ -133,7 +135,8 @@ def _machine(world: World, fault: Fault, servers: DhcpServers) -> None:
 
 
 def _technicians(world: World, seed: int, since_ms: int, until_ms: int) -> None:
-    if Rng(seed ^ TECHNICIANS_STREAM).chance(TECHNICIANS):
+    is_drawn = Rng(seed ^ TECHNICIANS_STREAM).chance(TECHNICIANS)
+    if world.damage == OVERLAPS if world.keeps_assumptions else is_drawn:
         Technicians(world, range(MACHINES, MACHINES + 2), POOL, since_ms, until_ms)
 
 

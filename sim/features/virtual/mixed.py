@@ -15,6 +15,7 @@ from ringipam.model.address import Range, address_text
 from ringipam.model.lease import MODE, group_id
 from ringipam.model.plan import AVAILABLE, Group, Plan
 from sim.checkers.use import EachAddressHasOneUser, Use
+from sim.faults.situations import MODE_AVAILABLE
 from sim.features.feature import LEASE_MS, Feature
 from sim.features.virtual.daemon import Kernels
 
@@ -82,8 +83,9 @@ class GroupKernels(Kernels):
         mode = latest.lease.labels.get(MODE) if latest is not None else AVAILABLE
         known = self.world.hosts[new.host].disk.durable.register.get(new.span.start)
         is_unaware = mode == CHANGING and known is not None and known.lease.labels.get(MODE) == AVAILABLE
-        # A voter that has lost its memory can vote twice.
-        return mode == AVAILABLE or is_unaware or bool(self.world.doubts.forgetful)
+        if mode == AVAILABLE or is_unaware:
+            return self.world.excuse("a group is in mode `available`")
+        return bool(self.world.doubts.forgetful) and self.world.excuse("a voter with an old disk can vote twice")
 
 
 def _with_groups(rng: Rng, world: World, plan: Plan) -> Plan:
@@ -92,7 +94,9 @@ def _with_groups(rng: Rng, world: World, plan: Plan) -> Plan:
     groups, free = {}, rng.shuffled(range(whole.issuable.start, whole.issuable.end))
     for name in GROUPS:
         if rng.chance(600):
-            mode: Literal["majority", "available"] = "majority" if rng.chance(500) else "available"
+            mode: Literal["majority", "available"] = "majority"
+            if not rng.chance(500) and world.allows(MODE_AVAILABLE):
+                mode = "available"
             addresses = tuple(f"{address_text(free.pop())}/{whole.prefix_len}" for _ in range(rng.between(1, 2)))
             groups[name] = Group(addresses, mode=mode, failback=rng.chance(700), prefer=rng.pick(["", *world.hosts]))
     return Plan(plan.pool, groups)
