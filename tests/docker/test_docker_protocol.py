@@ -16,9 +16,11 @@ from hypothesis import strategies as st
 from ringipam import Config, RequestError, StoreError
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.model.address import address_text, number_of, parse_address, parse_cidr
+from ringipam.model.lease import Lease
 from ringipam.runtimes.docker import driver
 from ringipam.runtimes.docker.pools import parse_pool_id
 from ringipam.runtimes.docker.service import open_docker
+from ringipam.runtimes.leases import RuntimeLeases
 
 POOL = {"AddressSpace": "local", "Pool": "10.32.5.0/24", "SubPool": "", "Options": None, "V6": False}
 NET = "local:10.32.5.0/24"
@@ -376,6 +378,52 @@ async def test_a_release_from_before_the_start_does_not_end_the_lease_of_the_nex
 
         await docker.give_back(NET, "10.32.5.9")
         assert await docker.leases() == []
+
+
+async def release_without_an_answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The daemon ends when it has released 10.32.5.9, and has not told Docker yet."""
+    released, release = trio.Event(), RuntimeLeases.release
+
+    async def release_and_stop(leases: RuntimeLeases, lease: Lease) -> None:
+        await release(leases, lease)
+        released.set()
+        await trio.sleep_forever()
+
+    with monkeypatch.context() as patch, trio.CancelScope() as daemon:
+        patch.setattr(RuntimeLeases, "release", release_and_stop)
+        async with plugin(tmp_path) as docker, trio.open_nursery() as nursery:
+            await docker.address(NET, "10.32.5.9")
+            nursery.start_soon(docker.give_back, NET, "10.32.5.9")
+            await released.wait()
+            daemon.cancel()
+
+
+@pytest.mark.parametrize("restarts_again", [False, True], ids=["one restart", "two restarts"])
+async def test_a_release_that_was_carried_out_and_is_repeated_does_not_end_the_next_lease(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, restarts_again: bool
+) -> None:
+    await release_without_an_answer(tmp_path, monkeypatch)
+    if restarts_again:
+        async with plugin(tmp_path) as docker:
+            assert await docker.address(NET, "10.32.5.9") == "10.32.5.9/24"
+
+    async with plugin(tmp_path) as docker:
+        if not restarts_again:
+            assert await docker.address(NET, "10.32.5.9") == "10.32.5.9/24"
+        await docker.give_back(NET, "10.32.5.9")
+        assert [lease.id for lease in await docker.leases()] == ["10.32.5.9"]
+
+        await docker.give_back(NET, "10.32.5.9")
+        assert await docker.leases() == []
+    assert not list(tmp_path.glob("*@*"))
+
+
+async def test_a_container_with_a_fixed_address_restarts_right_after_the_start_of_the_daemon(tmp_path: Path) -> None:
+    for _ in range(2):
+        async with plugin(tmp_path) as docker:
+            for _ in range(2):
+                assert await docker.address(NET, "10.32.5.9") == "10.32.5.9/24"
+                await docker.give_back(NET, "10.32.5.9")
 
 
 async def test_the_daemon_is_restarted_between_any_two_calls_of_a_networks_life(tmp_path: Path) -> None:

@@ -9,6 +9,7 @@ import secrets
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 
 import trio
 from msgspec.structs import replace
@@ -22,6 +23,7 @@ from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Le
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
+from ringipam.runtimes.docker.unanswered import UnansweredReleases
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.server.questions import planned_pool, planned_pools, preferred, ranges, recovered_leases, release
 from ringipam.server.routes import Asker
@@ -49,7 +51,7 @@ class Driver:
     Each raises RingIpamError, which Docker shows to its user. Then nothing was leased or released.
     """
 
-    def __init__(self, asker: Asker, parents: DockerParents | None = None) -> None:
+    def __init__(self, asker: Asker, parents: DockerParents | None = None, socket: Path | None = None) -> None:
         self.parents = parents
         self._asker = asker
         self.leases = RuntimeLeases(asker, DOCKER)
@@ -70,6 +72,9 @@ class Driver:
         self._earlier: dict[int, str] = {}
         """Address → the number of its lease at the start, until Docker has released that address."""
         self._repeats_until_s = 0.0
+        self._unanswered = UnansweredReleases(socket)
+        self._repeated = self._unanswered.read()
+        """Address → the lease whose release an earlier process has not answered, until Docker has repeated that."""
 
     async def start(self) -> None:
         """Call this before the first call of Docker, which may still repeat releases from before."""
@@ -219,10 +224,18 @@ class Driver:
             self.released_gateways.add(key)  # also if another host has the lease
         # A repeated release means the earlier lease, also if somebody has ended that and the address has a new one.
         meant = self._earlier.pop(address, "") if trio.current_time() < self._repeats_until_s else ""
-        for lease in await self.leases.of(address_text(address)):
-            if lease.labels.get(POOL) == str(pool) and meant in ("", lease.lease):
-                self.released[address] = trio.current_time()
-                await self.leases.release(lease)
+        meant = self._repeated.pop(address, meant)
+        leases = [one for one in await self.leases.of(address_text(address)) if one.labels.get(POOL) == str(pool)]
+        meant = meant or (leases[0].lease if leases else "")
+        with self._unanswered.noted(address, meant):
+            for lease in leases:
+                if lease.lease == meant:
+                    self.released[address] = trio.current_time()
+                    await self.leases.release(lease)
+            await self._release_gateway(pool, address)
+
+    async def _release_gateway(self, pool: DockerPool, address: int) -> None:
+        key = (pool.subnet, address)
         for lease in await self.leases.of(pool.gateway_holder):
             if lease.at == address:
                 self.released_gateways.add(key)  # after a restart it is not in `gateways` yet

@@ -56,7 +56,7 @@ async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search
             return
         engine = Engine(config.docker_api)
         parents = DockerParents(engine, (DRIVER, path.stem), search_on) if config.docker_api != NONE else None
-        driver = Driver(asker, parents)
+        driver = Driver(asker, parents, path)
         await driver.start()
         reconciler = Reconciler(driver, engine, path.stem, config.data_dir / ENGINE_FILE)
         server = Server()
