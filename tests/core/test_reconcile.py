@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
+import pytest
 from solo import Solo
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, LeaseList, Leases, Reconcile
@@ -78,6 +80,47 @@ def test_a_lease_that_was_asked_for_again_is_as_young_as_that_request() -> None:
     assert reconciled(solo) == []
     solo.wait(1_000)
     assert reconciled(solo) == ["web"]
+
+
+def restart(solo: Solo, boot_id: str) -> None:
+    solo.settings = replace(solo.settings, boot_id=boot_id)
+    solo.restart()
+
+
+@pytest.mark.parametrize("boots", [("a", "a"), ("", "a"), ("a", ""), ("a", "b", "b")], ids="-".join)
+def test_a_lease_that_was_asked_for_again_before_a_restart_stays(boots: tuple[str, ...]) -> None:
+    solo = Solo()
+    restart(solo, boots[0])
+    solo.allocate("web")
+    solo.wait(61_000)
+    for boot in boots[1:]:
+        solo.allocate("web")  # for a new container, which the list lacks
+        restart(solo, boot)
+
+    solo.wait(59_000)
+    assert reconciled(solo) == []
+    solo.wait(1_000)
+    assert reconciled(solo) == ["web"]
+
+
+def test_a_new_lease_stays_if_the_clock_is_set_forward_between_two_processes() -> None:
+    solo = Solo()
+    solo.allocate("new")
+    solo.now += 3_600_000
+    solo.restart()
+
+    assert reconciled(solo) == []
+    assert reconciled(solo, older_than_s=0) == ["new"]
+
+
+def test_after_a_reboot_the_old_leases_end_at_once() -> None:
+    solo = Solo()
+    restart(solo, "first")
+    solo.allocate("gone")
+    solo.wait(61_000)
+    restart(solo, "second")
+
+    assert reconciled(solo) == ["gone"]
 
 
 def test_a_container_without_an_id_keeps_its_address_as_no_list_can_name_it() -> None:

@@ -18,6 +18,8 @@ from ringipam.model.lease import BLOCK, LASTING, OVERTAKEN, STATIC, Lease, Lease
 
 DIGEST_SIZE = 8
 SCANNED_MAX = 2_000
+ANY_LEASE = "any"
+"""The key in `asked_before` for requests that an earlier process has answered. They can have got any lease."""
 
 
 def leases_after(leases: SortedDict, after: str, size: int) -> list[Lease]:
@@ -209,13 +211,15 @@ class LeaseBook:
         return list(self._by_id.get(holder, ()))
 
     def not_asked_after(self, at_ms: int) -> Iterator[Lease]:
-        """The leases that no repeated request has got after this time."""
+        """The leases that no repeated request can have got after this time."""
         asked = self.last_asked()
-        return (lease for lease in self if asked.get(lease.lease, at_ms) <= at_ms)
+        known = self if asked.get(ANY_LEASE, at_ms) <= at_ms else ()
+        return (lease for lease in known if asked.get(lease.lease, at_ms) <= at_ms)
 
     def last_asked(self) -> dict[str, int]:
         """`asked` for the whole life of this process."""
-        return {number: at_ms for number, at_ms in self.asked_before.items() if number in self.by_number} | self.asked
+        before = self.asked_before.items()
+        return {key: at_ms for key, at_ms in before if key in self.by_number or key == ANY_LEASE} | self.asked
 
     def addresses(self) -> Iterable[int]:
         """All leased addresses, unordered."""

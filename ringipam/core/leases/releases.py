@@ -5,13 +5,15 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from ringipam.api.leases import LeaseList, Reconcile, Release
+from ringipam.core.durable import PutMeta
 from ringipam.core.leases.allocator import Allocator
-from ringipam.core.leases.book import matches, no_such_lease
+from ringipam.core.leases.book import ANY_LEASE, matches, no_such_lease
 from ringipam.core.leases.lasting import Lasting, claimed_elsewhere
 from ringipam.core.leases.wording import holder_to_end
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.demand import Demand
 from ringipam.core.space.ending import Ending, check_not_attached, check_not_lent
+from ringipam.core.space.use import BOOT_ID
 from ringipam.core.state import State
 from ringipam.errors import NotReadyError
 from ringipam.model.lease import Lease, is_device, lasting_class
@@ -31,6 +33,18 @@ class Releases(Part):
 
     def verbs(self) -> Verbs:
         return {Release: self.release, Reconcile: self.reconcile}
+
+    def start(self) -> None:
+        """Let `reconcile` count the age of all leases from the start of this process (S39).
+
+        The last process has taken its repeated requests with it, and the clock may have been set forward since, so
+        dates prove no age. After a reboot neither matters, as the containers of the earlier leases have ended.
+        """
+        boot, last = self.settings.boot_id, self.use.last_boot
+        has_rebooted = bool(boot) and last not in ("", boot)
+        self.leases.asked_before.setdefault(ANY_LEASE, 0 if has_rebooted else self.effects.now)
+        if boot != last:
+            self.effects.change(PutMeta(BOOT_ID, boot))
 
     def enter(self) -> None:
         self.timers.every(QUARANTINE_CHECK_MS, self._check_rests)

@@ -49,6 +49,8 @@ if TYPE_CHECKING:
 
 OFFERED = "offered "
 """A key in `meta` begins with it for each address that a machine may still use, as it got it by DHCP."""
+BOOT_ID = "boot id"
+"""The key in `meta` of the boot in which the last process has run."""
 RENEW_MS = 5_000
 """How often the rest of a gateway is stored anew, while one ADD follows the other."""
 REGISTER_MAX = 1_000_000
@@ -64,6 +66,7 @@ class Use(Gateways):
         until = self._effects.now + self._settings.offered_ms  # anew after each start, as the clock may have been wrong
         offered = (key.removeprefix(OFFERED) for key in stored.meta if key.startswith(OFFERED))
         self._offered = {parse_address(text): until for text in offered}
+        self.last_boot = stored.meta.get(BOOT_ID, "")
         self._objections = Objections(self._settings, stored, self._effects)
         if self._possession.cluster:
             self._fill(stored)
