@@ -1,7 +1,8 @@
 """Gives a host the claims and blocks back that it has lost with its data before a reboot (safety.md S41).
 
-Their holders outlive a reboot. But a replica from another boot may be that of another machine with this name, which is
-only cut off. So these leases wait until an operator says that their peer is off, and begin with that takeover.
+Their holders outlive a reboot, as do Docker's networks with their gateways. But a replica from another boot may be that
+of another machine with this name, which is only cut off. So these leases wait until an operator says that their peer is
+off, and begin with that takeover.
 """
 
 from __future__ import annotations
@@ -21,7 +22,18 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import Range
-from ringipam.model.lease import BLOCK, EXPOSED, NAMED, OVERTAKEN, REPEATS, STATIC, Lease, is_made_by_hand, with_address
+from ringipam.model.lease import (
+    BLOCK,
+    EXPOSED,
+    NAMED,
+    OVERTAKEN,
+    REPEATS,
+    STATIC,
+    Lease,
+    is_gateway_id,
+    is_made_by_hand,
+    with_address,
+)
 
 OUTLIVING = "outliving "
 """A key in `meta` is this and a former peer."""
@@ -64,9 +76,9 @@ class Outliving(Part):
         if not self.is_newer(peer, commit):
             return
         read = self.read.get(peer) or _Read(0, self.history.sought[peer].after, [], {})
-        by_hand = [one for one in leases if is_made_by_hand(one) and one.id != EXPOSED]
-        forgotten = [one for one in by_hand if self.history.has_forgotten(one, read.after)]
-        self._keep_claimed([*forgotten, *(one for one in by_hand if one.lease in self.leases.by_number)])
+        lasting = list(filter(_outlives_reboot, leases))
+        forgotten = [one for one in lasting if self.history.has_forgotten(one, read.after)]
+        self._keep_claimed([*forgotten, *(one for one in lasting if one.lease in self.leases.by_number)])
         found = {one.lease: one for one in forgotten if self.ranges.of(one.at) is not None and self._is_needed(one)}
         if is_partial:
             read.reached.update({number: max(commit, read.reached.get(number, 0)) for number in found})
@@ -191,6 +203,15 @@ class Outliving(Part):
         del self.read[peer]
         self._merged.clear()
         self.effects.change(DropMeta(f"{OUTLIVING}{peer}"))
+
+
+def _outlives_reboot(lease: Lease) -> bool:
+    """Whether the holder of a lease uses it again after a reboot, without asking.
+
+    Docker stores its networks with their blocks and gateways. Only its containers ask again.
+    """
+    is_of_network = lease.via == "docker" and (lease.class_ == BLOCK or is_gateway_id(lease.id))
+    return is_of_network or (is_made_by_hand(lease) and lease.id != EXPOSED)
 
 
 def _joined(reads: list[_Read]) -> dict[str, Lease]:
