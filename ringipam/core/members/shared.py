@@ -109,12 +109,17 @@ class SharedDocuments:
             self._keep(name, versions)
         self._read_plan()
 
-    def change(self, contents: Mapping[str, str]) -> None:
-        """Make new versions of these documents. An empty content deletes a document."""
+    def change(self, contents: Mapping[str, str], *, is_dated: bool = False) -> None:
+        """Make new versions of these documents. An empty content deletes a document.
+
+        If it `is_dated`, the date becomes their number. They then win against earlier versions that this host has not
+        seen. A wrong clock only picks the wrong winner: both versions stay, and `status` names them.
+        """
         new = [name for name in contents if name not in self.documents]
         if any(map(self._has_too_many, new)) or len(new) > DOCUMENTS_MAX:
             raise RequestError("too many names have been used, some for deleted ones: reuse one of them")
-        self.learn([self._next(name, content) for name, content in contents.items()], self._me)
+        least = min(self._effects.now + self._effects.behind_ms, COUNTER_MAX // 2) if is_dated else 0
+        self.learn([self._next(name, content, least) for name, content in contents.items()], self._me)
 
     def tell_addresses(self, kind: str, content: str, *, is_on_hold: bool) -> bool:
         """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether there was something to tell.
@@ -143,9 +148,10 @@ class SharedDocuments:
         told, further = (read_needs(self.contents.get(one, "")) for one in (name, f"{name}{FURTHER}"))
         return told | {at: use for at, use in further.items() if use == LOST or told.get(at) not in HERE}
 
-    def _next(self, name: str, content: str) -> DocumentVersion:
+    def _next(self, name: str, content: str, least: int) -> DocumentVersion:
         known = self.documents.get(name, ())
-        return DocumentVersion(name, known[0].number + 1 if known else 1, self._me, content, self.seen(name))
+        number = max(least, known[0].number + 1 if known else 1)
+        return DocumentVersion(name, number, self._me, content, self.seen(name))
 
     def seen(self, name: str) -> tuple[Seen, ...]:
         """Return what the next version of a document replaces."""
@@ -154,6 +160,10 @@ class SharedDocuments:
             for writer, number in (*version.seen, (version.writer, version.number)):
                 seen[writer] = max(number, seen.get(writer, 0))
         return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])
+
+    def rivals(self, name: str) -> list[str]:
+        """The different contents that a document was given at the same time, the one in effect first."""
+        return list(dict.fromkeys(version.content for version in self.documents.get(name, ())))
 
     def hash_of(self, kinds: tuple[str, ...], writer: str = "") -> bytes:
         """A hash of the documents of these kinds, or only of those with a version by `writer`."""
@@ -205,7 +215,7 @@ class SharedDocuments:
             return False
         self._keep(new.name, versions)
         self._effects.change(PutDocument(new.name, versions))
-        if left and new.name.startswith(BY_OPERATORS):
+        if left and self._is_contested(new.name):
             self._effects.log("warning", self._conflict(new.name))
         return True
 
@@ -379,12 +389,7 @@ class SharedDocuments:
 
     def warnings(self) -> list[str]:
         """What an operator has to look at, for `status`."""
-        planned = (
-            (name, versions) for name, versions in sorted(self.documents.items()) if name.startswith(BY_OPERATORS)
-        )
-        found = [
-            self._conflict(name) for name, versions in planned if versions[1:] and any(one.content for one in versions)
-        ]
+        found = [self._conflict(name) for name in sorted(filter(self._is_contested, self.documents))]
         found += [
             f"the group {name} is nowhere, as {other} has an address of it: correct that with `ringipam apply`"
             for name, other in self._contested.items()
@@ -393,6 +398,9 @@ class SharedDocuments:
             f"the pools {one} and {other} overlap: correct that with `ringipam apply`"
             for one, other in overlaps(self.pools.all)
         ]
+
+    def _is_contested(self, name: str) -> bool:
+        return len(self.documents[name]) > 1 and name.startswith(BY_OPERATORS) and len(self.rivals(name)) > 1
 
     def _conflict(self, name: str) -> str:
         hosts = [name_of(version.writer) for version in self.documents[name]]

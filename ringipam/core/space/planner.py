@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
 from functools import partial
+from hashlib import blake2b
 from itertools import islice
 
 from msgspec import DecodeError, json
@@ -199,12 +200,12 @@ class Planner(Part):
             for lost in versions[1:]:
                 if lost.content and name.startswith(PLANNED) and name not in after:
                     before.setdefault(name, lost.content)
-        contested = {name for name in before if self.shared.documents[name][1:]}
+        contested = {name for name in before if self.shared.rivals(name)[1:]}
         changed = [
             name for name in sorted({*before, *after}) if before.get(name) != after.get(name) or name in contested
         ]
         if not verb.dry_run:
-            self.shared.change({name: after.get(name, "") for name in changed} | self.groups.documents(verb.plan, plan))
+            self._write(verb, plan, {name: after.get(name, "") for name in changed}, after)
         names = sorted({name.removeprefix(ABOUT) for name in changed} & {*before, *after})
         shown = [ChangeReport(name, _decoded(before, name), _decoded(after, name)) for name in names]
         notes = self.groups.notes(plan, changed)
@@ -220,6 +221,17 @@ class Planner(Part):
             )
         return ChangesReport(shown, notes, self._version())
 
+    def _write(self, verb: Apply, plan: Plan, changed: dict[str, str], whole: dict[str, str]) -> None:
+        """Store a plan so that no earlier one replaces it, which only a silent host knows (safety.md S40).
+
+        That host may have failed in an `apply` that gave a pool of devices to containers. So while a host is silent,
+        the unchanged documents are written again, and all get the date as their number. With `based_on`, only the
+        changes count: such a caller has copied the rest from this host, which may lack a newer change.
+        """
+        is_doubtful = bool(self._unheard())
+        again = whole if is_doubtful and not verb.based_on else {}
+        self.shared.change(again | changed | self.groups.documents(verb.plan, plan), is_dated=is_doubtful)
+
     def _unheard(self) -> list[str]:
         """The hosts that may know a change of the plan which this one does not."""
         silent = (peer for peer in self.members.others() if not self.members.reachable(peer))
@@ -234,8 +246,9 @@ class Planner(Part):
         return self._shown
 
     def _version(self) -> str:
-        """A hash that changes with the plan."""
-        return self.shared.hash_of(PLANNED).hex()
+        """A hash that changes with the plan, but not if that is only written again."""
+        names = sorted(name for name in self.shared.documents if name.startswith(PLANNED))
+        return blake2b(repr([(name, self.shared.rivals(name)) for name in names]).encode(), digest_size=8).hexdigest()
 
 
 def _decoded(contents: Mapping[str, str], name: str) -> dict[str, object] | None:

@@ -173,7 +173,8 @@ def test_two_groups_that_get_one_address_on_two_sides_keep_the_leases_of_their_o
     cut_off(world, "h3")
     world.run_for(10_000)
     for host, name in ("h1", "web"), ("h3", "db"):
-        apply(world, host, **groups | {name: Group((*groups[name].addresses, "10.0.0.22/24"))})
+        plan = Plan(group=groups | {name: Group((*groups[name].addresses, "10.0.0.22/24"))})
+        answer(world, host, Apply(plan, based_on=answer(world, host, Apply(plan, dry_run=True))["version"]))
     world.network.mend_all()
     world.run_for(120_000)
 

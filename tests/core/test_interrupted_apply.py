@@ -1,0 +1,83 @@
+"""A plan that only a silent host knows does not replace one that was applied later (safety.md S40)."""
+
+from __future__ import annotations
+
+import pytest
+from holders import allocate_all, answer, cut_off
+from test_replicas import world_of
+
+from ringipam.api.cluster import Apply
+from ringipam.api.views import ShowStatus
+from ringipam.model.address import parse_address
+from ringipam.model.plan import Plan, Pool
+from sim.cluster import World
+
+PRINTERS = Pool("10.0.0.0/29", managed=False)
+PLAN = Plan(pool={"printers": PRINTERS})
+
+
+def interrupted(host: str, *plans: Plan) -> World:
+    """The host has stored these plans in place of `PLAN`, and has failed before anybody heard of them."""
+    world = world_of(3, address_range="10.0.0.0/27", checked=False)
+    answer(world, "h2", Apply(PLAN))
+    world.run_for(5_000)
+    cut_off(world, host)
+    for plan in plans:
+        answer(world, host, Apply(plan))
+    world.crash(host)
+    world.network.mend_all()
+    world.run_for(15_000)
+    return world
+
+
+def bring_back(world: World, host: str) -> None:
+    world.restart(host)
+    world.run_for(30_000)
+
+
+def pools(world: World) -> list[dict[str, Pool]]:
+    return [host.peer.shared.plan.pool for host in world.hosts.values()]
+
+
+def warnings(world: World) -> str:
+    return str(answer(world, "h2", ShowStatus())["warnings"])
+
+
+@pytest.mark.parametrize("host", ["h1", "h3"])
+@pytest.mark.parametrize(
+    "plans", [[Plan()], [Plan(), Plan(pool={"printers": Pool(PRINTERS.cidr)})]], ids=["deleted", "changed twice"]
+)
+def test_a_later_apply_without_changes_keeps_the_pool_of_devices(host: str, plans: list[Plan]) -> None:
+    world = interrupted(host, *plans)
+
+    assert answer(world, "h2", Apply(PLAN))["changes"] == []
+    bring_back(world, host)
+
+    assert pools(world) == [PLAN.pool] * 3
+    assert "the pool printers was changed on h2 and" in warnings(world)
+    assert not [at for at in allocate_all(world, host) if parse_address(at) in PRINTERS.subnet.range]
+    answer(world, "h2", Apply(PLAN))
+    assert "printers" not in warnings(world)
+
+
+def test_a_change_of_one_pool_does_not_undo_an_unheard_change_of_another() -> None:
+    larger, pods = Pool("10.0.0.0/28", managed=False), Pool("10.0.0.16/28")
+    world = interrupted("h1", Plan(pool={"printers": larger}))
+
+    version = answer(world, "h2", Apply(PLAN, dry_run=True))["version"]
+    answer(world, "h2", Apply(Plan(pool={**PLAN.pool, "pods": pods}), based_on=version))
+    bring_back(world, "h1")
+
+    assert pools(world) == [{"printers": larger, "pods": pods}] * 3
+
+
+def test_the_same_plan_on_several_hosts_at_once_is_no_change_and_no_clash() -> None:
+    world = interrupted("h1")
+    version = answer(world, "h2", Apply(PLAN, dry_run=True))["version"]
+
+    for host in "h2", "h3":
+        world.ask(host, Apply(PLAN))
+    world.run_for(5_000)
+
+    assert "printers" not in warnings(world)
+    assert answer(world, "h2", Apply(PLAN, based_on=version))["changes"] == []
