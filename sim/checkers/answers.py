@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.api.host import LookAround
-from ringipam.features.machines.requests import ServeDhcp
+from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine, ServeDhcp
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:
@@ -13,14 +13,20 @@ if TYPE_CHECKING:
 
 SLACK_MS = 5_000
 """Slow disks delay an answer by less than this. Pauses and hanging syncs are waited out."""
-PARKED_MS = 5_000
-"""The daemon asks for changes, and gets its answer after this time if there are none."""
+FIXED_MS: dict[type, int] = {
+    LookAround: 5_000,
+    ServeDhcp: 5_000,
+    PutMachine: 10_000,
+    AssociateMachine: 10_000,
+    RemoveMachine: 10_000,
+}
+"""How long requests without a timeout may wait: the first two for changes, the others for DHCP servers."""
 
 
 class EveryRequestAnswered(Checker):
     def asked(self, request: Request) -> None:
         verb = request.verb
-        timeout = PARKED_MS if isinstance(verb, LookAround | ServeDhcp) else getattr(verb, "timeout_ms", 0)
+        timeout = getattr(verb, "timeout_ms", FIXED_MS.get(type(verb), 0))
         self.world.loop.after(timeout + SLACK_MS, self._look, request)
 
     def _look(self, request: Request) -> None:

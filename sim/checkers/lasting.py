@@ -12,9 +12,10 @@ from ringipam.api.leases import Release
 from ringipam.api.request import Verb
 from ringipam.core.wire.members import Standing
 from ringipam.features.machines.requests import RemoveMachine
-from ringipam.model.address import address_text, parse_address
-from ringipam.model.lease import LASTING, group_id, machine_of
+from ringipam.model.address import address_text
+from ringipam.model.lease import LASTING, machine_of
 from sim.checkers.base import Checker, answers
+from sim.checkers.offered import of_groups
 
 if TYPE_CHECKING:
     from ringipam.model.lease import Lease
@@ -39,8 +40,7 @@ class LastingLeasesLast(Checker):
     def asked(self, request: Request) -> None:
         verb = request.verb
         if isinstance(verb, Apply):
-            addresses = ((name, text) for name, group in verb.plan.group.items() for text in group.addresses)
-            self._planned = {(group_id(name), parse_address(text.partition("/")[0])) for name, text in addresses}
+            self._planned = set(of_groups(verb.plan))
             self._held = {at: lease for at, lease in self._held.items() if self._is_wanted(lease)}
         elif isinstance(verb, Release | RemoveMachine):
             self._releases.append(request)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, Source
 from ringipam.core.ring.intervals import difference
-from ringipam.model.address import Cidr, Range
-from ringipam.model.lease import BLOCK
+from ringipam.model.address import Cidr, Range, parse_address
+from ringipam.model.lease import BLOCK, group_id
 from ringipam.model.plan import Plan, read_documents
 from sim.planners import pool_subnet
 
@@ -28,13 +28,21 @@ def sources(verb: Allocate, ranges: Sequence[Cidr], host: Host) -> list[Source]:
     return [Source(one, verb.span, verb.avoid) for one in ranges if one.family == family]
 
 
+def of_groups(plan: Plan) -> list[tuple[str, int]]:
+    """The addresses that a plan keeps for groups, each with the id of its group."""
+    texts = ((name, text) for name, group in plan.group.items() for text in group.addresses)
+    return [(group_id(name), parse_address(text.partition("/")[0])) for name, text in texts]
+
+
 def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) -> list[Range]:
     """The addresses that `host` may issue to this request, or donate for it if another host was `asked`.
 
     Addresses of a leased block are issued by its host only, to requests that name the block or a part of it.
     """
     assert host.peer is not None
-    pools = read_documents(host.peer.shared.contents).pool.values()
+    plan = read_documents(host.peer.shared.contents)
+    pools = plan.pool.values()
+    virtual = tuple(address for _, address in of_groups(plan))
     blocks = [lease.block.range for lease in host.peer.leases.values() if lease.class_ == BLOCK]
     may_name_block = asked and verb.subnet is not None and not getattr(verb, "pool", "")
     found: list[Range] = []
@@ -44,5 +52,5 @@ def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) 
         for pool in pools:
             named = pool.subnet.range.covers(subnet.range) and (pool.admits(host.settings.tags) or not asked)
             others += pool.never_issued if named else (pool.subnet.range,)
-        found += difference([wanted] if wanted else [], [*others, *(Range(at, at + 1) for at in avoid)])
+        found += difference([wanted] if wanted else [], [*others, *(Range(at, at + 1) for at in (*avoid, *virtual))])
     return found

@@ -62,6 +62,8 @@ class ReleasedAddressesRest(Checker):
                 case _:
                     pass
         for address in dropped:
+            if not any(address in one.range for one in self.world.ranges):
+                continue  # it was unique by routes
             self._released[address] = self.world.loop.now
             excluded = any(address in kept for kept in host.settings.excluded)
             if host.peer is not None and not any(address in owned for owned in host.peer.possessed()):

@@ -5,6 +5,6 @@ TWO_RINGS, MODE_AVAILABLE, DEVICES, OVERLAPS = "two-rings", "mode-available", "d
 SITUATIONS = {
     TWO_RINGS: "two hosts have formed a ring of their own, and change to the first one",
     MODE_AVAILABLE: "groups have the mode `available`",
-    DEVICES: "devices use addresses without a lease",
+    DEVICES: "devices, and in some runs the gateways that CNI names, use addresses without a lease",
     OVERLAPS: "operators change one plan, range or machine on two hosts at once",
 }
