@@ -86,10 +86,11 @@ bench: env       ## measure ringipam, other address managers and the machine (do
 	$(PY) -m benchmarks.gossip
 	$(PY) -m benchmarks.simulator
 
-campaign: env    ## simulate 20,000 seeds and 20 long ones; continues where it stopped
+campaign: env    ## simulate the strict profile and mixed releases, then report on damage; continues where it stopped
 	@mkdir -p $(STATE)
-	$(PY) -m sim campaign --seeds 0..19999 --log $(STATE)/campaign.log
-	$(PY) -m sim campaign --seeds 0..19 --nodes 20 --seconds 600
+	$(PY) -m sim campaign --strict --seeds 0..1999 --log $(STATE)/strict.log --failures sim-failures/strict
+	$(PY) -m sim campaign --mixed --faults tier-a --seeds 0..999 --log $(STATE)/mixed.log --failures sim-failures/mixed
+	$(PY) -m sim campaign --damage --seeds 0..299 --log $(STATE)/damage.log --failures sim-failures/damage
 
 mutants: env     ## show which checker catches each broken variant of the core
 	$(PY) -m sim mutants

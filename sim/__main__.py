@@ -113,7 +113,10 @@ def _parser() -> argparse.ArgumentParser:
         )
         command.add_argument("--mutant", type=_mutant, metavar="NAME", help="on this broken core")
         command.add_argument(
-            "--faults", type=_faults, default="swarm", help="all, none, swarm, careful (no wrong --off), or NAME,NAME…"
+            "--faults",
+            type=_faults,
+            default="swarm",
+            help="all, none, swarm, careful (no wrong --off), tier-a, or NAME,NAME…",
         )
     small = commands.add_parser("explore", help="every order of events in small worlds")
     explore_command.add_arguments(small)
@@ -157,7 +160,7 @@ def _writable(text: str) -> TextIO:
 
 def _faults(text: str) -> str:
     unknown = [name for name in text.split(",") if name not in KINDS]
-    if text not in ("all", "none", "swarm", "careful") and unknown:
+    if text not in ("all", "none", "swarm", "careful", "tier-a") and unknown:
         raise argparse.ArgumentTypeError(f"unknown faults {', '.join(unknown)}; known are {', '.join(KINDS)}")
     return text
 

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 from ringipam.errors import RequestError
 from sim.checkers import all_checkers
+from sim.checkers.convergence import Convergence
+from sim.checkers.possession import NoAddressPossessedTwice
 from sim.faults import KINDS
 from sim.faults.fault import A, B
 from sim.faults.situations import SITUATIONS
@@ -47,5 +49,7 @@ def check(plan: Plan) -> None:
 
 
 def standard_checkers(world: World) -> list[Checker]:
-    """New checkers for one strict run, beside those of the features."""
+    """New checkers for one run of a profile, beside those of the features."""
+    if world.damage:  # most others would have to learn of each event of tier B
+        return [NoAddressPossessedTwice(world), Convergence(world)]
     return [one for one in all_checkers(world) if type(one).__name__ not in NOT_WITH_FEATURES]

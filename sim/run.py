@@ -12,7 +12,6 @@ from ringipam.model.address import Cidr, Range, address_text, parse_cidr
 from sim import profiles
 from sim.checkers import Violation
 from sim.checkers.base import Checker
-from sim.checkers.convergence import Convergence
 from sim.checkers.healing import ConvergesInTime
 from sim.checkers.recovery import RisesFromEveryRecord
 from sim.cluster import World
@@ -94,10 +93,8 @@ class Run:
         self.world = world = _world(plan, rng.fork(), Trace(trace_file), checked)
         world.orders.tidies = True
         world.strict, world.damage = plan.strict, plan.damage
-        for checker in profiles.standard_checkers(world) if plan.strict and checked else ():
+        for checker in profiles.standard_checkers(world) if plan.keeps_assumptions and checked else ():
             world.watch(checker)
-        if plan.damage and checked:
-            world.watch(Convergence(world))
         various = variety(plan.seed)
         world.small_limits = various.small_limits
         self._start_rng = rng.fork()
@@ -192,7 +189,7 @@ def run(plan: Plan, trace_file: TextIO | None = None) -> Result:
 
 def _faults(world: World, plan: Plan, rng: Rng) -> list[Fault]:
     """Draw the faults of a run, in the order in which they strike."""
-    hosts, is_swarm = list(world.hosts), plan.faults in ("swarm", "careful", "all")
+    hosts, is_swarm = list(world.hosts), plan.faults in ("swarm", "careful", "tier-a", "all")
     faults = draw(rng, plan.faults, hosts, plan.faulty_ms, only_a=plan.keeps_assumptions)
     if is_swarm:
         faults += besides(world.stream("ranges"), "range-add", variety(plan.seed).added, hosts, plan.faulty_ms)

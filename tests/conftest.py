@@ -29,6 +29,8 @@ BEYOND_CI = (
     "packages/test_first_day.py",
 )
 """The long tests of these do not fit into the 40 minutes of CI on a slow machine."""
+IN_CI = "sim/test_strict_seeds.py"
+"""CI runs these all the same."""
 NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
 
 
@@ -54,7 +56,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             (*LONG.get(item.nodeid.partition("::")[0][len("tests/") :], ()),)
         ):
             item.add_marker("long")
-            if item.nodeid.removeprefix("tests/").startswith(BEYOND_CI):
+            name = item.nodeid.removeprefix("tests/")
+            if name.startswith(BEYOND_CI) and not name.startswith(IN_CI):
                 item.add_marker("beyond_ci")
     slow = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: item.path not in slow)

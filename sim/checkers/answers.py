@@ -5,14 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ringipam.api.host import LookAround
+from ringipam.core.peer import Peer
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine, ServeDhcp
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:
     from sim.cluster import Request
+    from sim.host import Host
 
 SLACK_MS = 5_000
 """Slow disks delay an answer by less than this. Pauses and hanging syncs are waited out."""
+HELD_MS = 1_000
+"""A DHCP server gets no answer while the data of its host is not confirmed (S12), and gets it so soon afterwards."""
 FIXED_MS: dict[type, int] = {
     LookAround: 5_000,
     ServeDhcp: 5_000,
@@ -29,12 +33,18 @@ class EveryRequestAnswered(Checker):
         timeout = getattr(verb, "timeout_ms", FIXED_MS.get(type(verb), 0))
         self.world.loop.after(timeout + SLACK_MS, self._look, request)
 
-    def _look(self, request: Request) -> None:
+    def _look(self, request: Request, was_held: bool = True) -> None:
         if not request.open:
             return
         host = self.world.hosts[request.host]
         resumed = max(host.paused_until, host.disk.stalled_until)
         if self.world.loop.now < resumed + SLACK_MS:
             self.world.loop.at(resumed + SLACK_MS, self._look, request)
+        elif isinstance(request.verb, ServeDhcp) and (was_held or _is_on_hold(host)):
+            self.world.loop.after(HELD_MS, self._look, request, _is_on_hold(host))
         else:
             self.fail(f"{request.host} has not answered {request.verb} of {request.asked_ms}")
+
+
+def _is_on_hold(host: Host) -> bool:
+    return isinstance(host.peer, Peer) and bool(host.peer.state.history.on_hold)

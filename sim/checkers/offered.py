@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, Source
+from ringipam.core.peer import Peer
 from ringipam.core.ring.intervals import difference
 from ringipam.model.address import Cidr, Range, parse_address
 from ringipam.model.lease import BLOCK, group_id
@@ -43,6 +45,9 @@ def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) 
     plan = read_documents(host.peer.shared.contents)
     pools = plan.pool.values()
     virtual = tuple(address for _, address in of_groups(plan))
+    peer = host.peer
+    # A spare address stays a host's own until its daemon says that it has taken it down.
+    own = (*peer.state.strangers.own, *chain(*peer.state.shared.needs.values())) if isinstance(peer, Peer) else ()
     blocks = [lease.block.range for lease in host.peer.leases.values() if lease.class_ == BLOCK]
     may_name_block = asked and verb.subnet is not None and not getattr(verb, "pool", "")
     found: list[Range] = []
@@ -52,5 +57,7 @@ def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) 
         for pool in pools:
             named = pool.subnet.range.covers(subnet.range) and (pool.admits(host.settings.tags) or not asked)
             others += pool.never_issued if named else (pool.subnet.range,)
-        found += difference([wanted] if wanted else [], [*others, *(Range(at, at + 1) for at in (*avoid, *virtual))])
+        found += difference(
+            [wanted] if wanted else [], [*others, *(Range(at, at + 1) for at in (*avoid, *virtual, *own))]
+        )
     return found

@@ -57,6 +57,6 @@ class ReleasesFreeTheirOwn(Checker):
         if isinstance(verb, Reconcile):
             shown, since = self._since[lease.lease]
             age_ms = host.clock.now(self.world.loop.now) - shown
-            if age_ms < verb.older_than_ms and since > self.world.clocks_stepped:
+            if age_ms < verb.older_than_ms and (since > self.world.clocks_stepped or self.world.strict):
                 older = f"a list that spares what is younger than {verb.older_than_ms} ms"
                 self.fail(f"{host.name} frees {lease.address} of {lease.id}, made {age_ms} ms ago, on {older}")

@@ -47,16 +47,16 @@ KINDS: dict[str, Kind] = {
 def draw(rng: Rng, wanted: str, hosts: Sequence[str], until_ms: int, *, only_a: bool = False) -> list[Fault]:
     """Draw the faults of one run. In a swarm each seed has a random subset of the kinds (Groce et al., ISSTA 2012).
 
-    `careful` is a swarm without false claims that a host is off.
+    `careful` is a swarm without false claims that a host is off, and `tier-a` a swarm of the kinds of tier A.
     """
     if wanted == "none":
         return []
     kinds = [name for name, kind in KINDS.items() if not kind.apart and (wanted != "careful" or not kind.mistake)]
-    if wanted in ("swarm", "careful"):
+    if wanted in ("swarm", "careful", "tier-a"):
         kinds = kinds if rng.chance(150) else [kind for kind in kinds if rng.chance(250)]
     elif wanted != "all":
         kinds = wanted.split(",")
-    if only_a:
+    if only_a or wanted == "tier-a":
         kinds = [name for name in kinds if KINDS[name].tier == A]
     if not kinds:
         return []

@@ -9,15 +9,18 @@ from collections.abc import Iterable
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict, dataclass, replace
 from itertools import repeat
+from multiprocessing import get_context
 from pathlib import Path
 
 from ringipam.core.events import Effect, Event
+from ringipam.errors import RequestError
 from sim.checkers.base import Checker
 from sim.explore.search import Result, explore
 from sim.explore.worlds import BY_NAME
 from sim.features import explorations
 from sim.host import Host
 from sim.mutants import MUTANTS, TESTED, Mutant, applied, known
+from sim.mutants.caught import Catcher, catchers
 from sim.plan import seeds
 from sim.run import Plan, Run
 
@@ -126,6 +129,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("--seeds", type=seeds, default=SEEDS, metavar="A..B", help="both included; 0..399 without")
     which.add_argument("--quick", action="store_true", help="only the seed that is known to catch each")
     which.add_argument("--check", action="store_true", help="the tests of `make check` instead of seeds")
+    which.add_argument("--table", action="store_true", help="print what catches each mutant of a rule of tier A")
+    which.add_argument("--named", action="store_true", help="only the seed, exploration or test that --table names")
     shown = parser.add_mutually_exclusive_group()
     shown.add_argument("--json", action="store_true", help="print one JSON object for each mutant, a line each")
     shown.add_argument("--markdown", action="store_true", help="print a table as in docs/simulator.md")
@@ -134,6 +139,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(options: argparse.Namespace) -> int:
     """Exit status: 0 if every mutant was caught, else 1. Raises RequestError on an unknown name."""
+    if options.table or options.named:
+        return _of_tier_a(options)
     names = options.names or [*MUTANTS, *(TESTED if options.check else ())]
     for name in names:
         known(name)
@@ -150,6 +157,38 @@ def main(options: argparse.Namespace) -> int:
     elif not options.json:
         print(_summary(found))
     return 0 if all(one.caught_by for one in found) else 1
+
+
+def _of_tier_a(options: argparse.Namespace) -> int:
+    table = catchers()
+    for name in options.names:
+        if known(name).name not in table:
+            raise RequestError(f"{name} is not in the table of tier A (sim/mutants/caught.toml)")
+    names = options.names or list(table)
+    if options.table:
+        print("| rule | mutant | caught by |\n|---|---|---|")
+        print("\n".join(f"| {known(name).rule} | `{name}` | {table[name]} |" for name in names))
+        return 0
+    caught = 0
+    # Each process runs one mutant only, as tests may leave caches behind.
+    with get_context("fork").Pool(max(1, options.jobs), maxtasksperchild=1) as pool:
+        for name, is_caught in zip(names, pool.imap(_is_caught, [(name, table[name]) for name in names]), strict=True):
+            caught += is_caught
+            print(f"{name} ({known(name).rule}): {'' if is_caught else 'NOT CAUGHT by '}{table[name]}", flush=True)
+    print(f"{caught} of {len(names)} mutants caught")
+    return 0 if caught == len(names) else 1
+
+
+def _is_caught(row: tuple[str, Catcher]) -> bool:
+    name, catcher = row
+    mutant = known(name)
+    if catcher.test:
+        from sim.mutants.tested import fails  # needs pytest
+
+        return fails(name, catcher.test)
+    if catcher.seed is not None:
+        return bool(hunt(mutant, [Plan(catcher.seed, copies=2, features=True, mutant=name, strict=True)]).caught_by)
+    return bool(catcher.exploration and searched(mutant).caught_by)
 
 
 def _check(names: list[str], jobs: int) -> int:

@@ -54,6 +54,12 @@ def tested(names: Sequence[str], arguments: Sequence[str], jobs: int) -> Iterato
         yield from zip(names, pool.imap(partial(_first_failure, tests, arguments), names), strict=True)
 
 
+def fails(name: str, test: str) -> bool:
+    """Whether one test fails on a mutant. Raises RequestError if pytest itself fails, as when the test is gone."""
+    _limit_time()
+    return bool(_first_failure(_Tests(), [test, "-p", "no:schemathesis", "--hypothesis-profile", "quick"], name))
+
+
 def _first_failure(tests: _Tests, arguments: Sequence[str], name: str) -> str:
     with applied(name), contextlib.redirect_stdout(io.StringIO()):
         status = pytest.main(["-x", "-q", "--tb=no", "-p", "no:cacheprovider", *arguments], plugins=[tests])
