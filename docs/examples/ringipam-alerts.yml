@@ -47,6 +47,15 @@ groups:
           summary: "ringipam on {{ $labels.instance }} has had warnings for an hour"
           description: "`ringipam status` there shows them. A conflict over an address is one of them."
 
+      - alert: RingipamSlowDisk
+        expr: ringipam_slow_commit_seconds > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A commit on {{ $labels.instance }} took {{ $value }} s"
+          description: "Containers there wait for their addresses. Check the storage of the data directory."
+
       - alert: RingipamHostDead
         expr: max by (job) (ringipam_peers{state="dead"}) > 0
         for: 30m

@@ -79,6 +79,7 @@ class StatusReport(Report):
     peers: HealthReport
     pending: list[PendingReport]
     warnings: list[str]
+    slow_commit_s: Annotated[float, about("The longest commit of the last minute if it took 1 s or more, or 0.")] = 0.0
 
 
 @served("GET /v1/status", "status", "read", method=False)

@@ -44,6 +44,12 @@ class Effects:
         self.send: Callable[[str, Body], None]
         """Sends a message to a peer, over relays if there is no link to it (core/members/routing.py).
         Best effort: a caller that needs an answer sets a deadline."""
+        self.send_passing: Callable[[str, Body], None]
+        """Like `send`, for a message that depends only on the state of groups (core/passing.py)."""
+        self.send_probe: Callable[[str, Body], None]
+        """Like `send`, for a probe or its answer (core/passing.py)."""
+        self.is_passable: Callable[[Sequence[Change]], bool] = lambda _: False
+        """Returns whether these messages may pass the record of a step."""
         self.whence: Callable[[], str] = str
         """Describes the connection of the current message, for logs."""
         self._changes: list[Change] = []
@@ -70,6 +76,10 @@ class Effects:
     def reply(self, request: int, answer: Answer) -> None:
         self._effects.append(Reply(request, answer))
 
+    def reply_passing(self, request: int, answer: Answer) -> None:
+        """Like `reply`, for an answer that depends only on the state of groups (core/passing.py)."""
+        self._effects.append(Reply(request, answer, passes=True))
+
     def log(self, level: str, text: str, peer: str = "", kind: str = "") -> None:
         self._effects.append(Log(level, text, peer, kind))
 
@@ -87,9 +97,10 @@ class Effects:
         """
         effects, self._effects = self._effects, []
         if self._changes:
+            passable = self.is_passable(self._changes)
             number = numbered(self._changes, self.now)
             if number is not None:
                 self._changes.append(number)
-            effects.insert(0, Persist(tuple(self._changes)))
+            effects.insert(0, Persist(tuple(self._changes), passable))
             self._changes = []
         return effects

@@ -81,6 +81,8 @@ class Persist(Struct, frozen=True, gc=False):
     """Store these changes, all or none, before any later effect becomes visible."""
 
     changes: tuple[Change, ...]
+    passable: bool = False
+    """Whether the effects that are marked for it may become visible first (core/passing.py)."""
 
 
 class Send(Struct, frozen=True, gc=False):
@@ -88,6 +90,12 @@ class Send(Struct, frozen=True, gc=False):
 
     link: int
     message: Message
+    passes: bool = False
+    """Whether it may pass records that are `passable`."""
+    meanwhile: Message | None = None
+    """If the message has to wait for such records, this one passes them and is sent as well."""
+    leads: bool = False
+    """Whether nothing on its link may pass it."""
 
 
 class Close(Struct, frozen=True, gc=False):
@@ -106,6 +114,8 @@ class Dial(Struct, frozen=True, gc=False):
 class Reply(Struct, frozen=True):  # needs the collector: the traceback of an error leads back here
     request: int
     answer: Answer
+    passes: bool = False
+    """Whether it may pass records that are `passable`."""
 
 
 class Log(Struct, frozen=True, gc=False):

@@ -1,7 +1,7 @@
 """Output commit: nothing after a `Persist` becomes visible before that `Persist` is on disk.
 
 The runtime and the simulator both use it. It also gives group commit: changes that arrive during one commit share the
-next one.
+next one. The only exception is for marked effects, which pass marked records (core/passing.py).
 """
 
 from __future__ import annotations
@@ -30,16 +30,48 @@ class Outbox:
         self._queue: deque[Effect] = deque()
         self._committing = 0
         """How many `Persist` effects the current commit stores, the first ones in the queue."""
+        self._looked_at = 0
+        """How many of the first effects in the queue are known not to pass."""
+        self._is_barred = False
+        """Whether one of them is a record that nothing passes."""
+        self._led: tuple[int, ...] = ()
+        """The links on which one of them `leads`."""
 
     def push(self, effects: Iterable[Effect]) -> None:
         self._queue.extend(effects)
 
     def visible(self) -> list[Visible]:
-        """The effects to execute now, in order: all before the first `Persist`."""
+        """The effects to execute now, in order: all before the first `Persist`, then those that pass."""
         out: list[Visible] = []
         while self._queue and not isinstance(self._queue[0], Persist):
             out.append(self._queue.popleft())  # type: ignore[arg-type]  # the loop condition excludes Persist
+        if self._queue and self._queue[0].passable and Rebuild not in map(type, out):  # type: ignore[union-attr]
+            out += self._passing()
         return out
+
+    def _passing(self) -> list[Visible]:
+        """Take the effects that pass all records before them. Each is looked at once for each commit."""
+        out: list[Visible] = []
+        new = [self._queue.pop() for _ in range(len(self._queue) - self._looked_at)]
+        for effect in reversed(new):
+            kept = effect
+            if isinstance(effect, Persist):
+                self._is_barred |= not effect.passable
+            elif isinstance(effect, Send) and effect.leads:
+                self._led += (effect.link,)
+            elif isinstance(effect, (Send, Reply)) and not self._is_held(effect):
+                if effect.passes:
+                    out.append(effect)
+                    continue
+                if isinstance(effect, Send) and effect.meanwhile is not None:
+                    out.append(Send(effect.link, effect.meanwhile))
+                    kept = Send(effect.link, effect.message)
+            self._queue.append(kept)
+        self._looked_at = len(self._queue)
+        return out
+
+    def _is_held(self, effect: Send | Reply) -> bool:
+        return self._is_barred or (isinstance(effect, Send) and effect.link in self._led)
 
     def commit(self) -> tuple[Change, ...]:
         """Start a commit of all waiting changes. Empty if there are none, or during a commit."""
@@ -61,9 +93,9 @@ class Outbox:
 
     @property
     def awaited(self) -> int | None:
-        """The first request whose answer waits for the next commit."""
+        """The first request whose answer waits for the next commit. One that `passes` may not wait so long."""
         held = dropwhile(lambda effect: not isinstance(effect, Persist), self._queue)
-        return next((effect.request for effect in held if isinstance(effect, Reply)), None)
+        return next((effect.request for effect in held if isinstance(effect, Reply) and not effect.passes), None)
 
     @property
     def alone(self) -> bool:
@@ -91,10 +123,12 @@ class Outbox:
                     continue
             kept.append(effect)
         self._queue = deque([_unless_dropped(effect, dropped) for effect in kept]) if dropped else kept
+        self._looked_at, self._is_barred, self._led = 0, False, ()
 
     def failed(self) -> None:
         """The commit failed. Drop everything after it; the peer is rebuilt from the disk (safety.md S14)."""
         self._queue.clear()
+        self._looked_at, self._is_barred, self._led = 0, False, ()
         self._committing = 0
 
 

@@ -188,6 +188,11 @@ class Peer:
         """When the peer needs `DeadlinePassed`, in ms. It may come late, but not early."""
         return self.state.timers.deadline
 
+    @property
+    def serves_groups(self) -> bool:
+        """Whether a virtual address depends on this host. Its driver must then go on during every commit."""
+        return self.state.passing.serves_groups()
+
     # ── for drivers, checkers and tests ──────────────────────────────────────────────────────────
 
     @property

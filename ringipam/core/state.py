@@ -15,6 +15,7 @@ from ringipam.core.leases.replicas import Replicas
 from ringipam.core.members.history import History
 from ringipam.core.members.members import Members
 from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.passing import Passing
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.core.space.possession import Possession
@@ -56,3 +57,5 @@ class State:
         )
         self.strangers = Strangers(settings, self.ranges, self.shared, self.register, self.members, self.effects)
         self.use = Use(self, stored)
+        self.passing = Passing(self.history, self.shared, self.use)
+        self.effects.is_passable = self.passing.is_passable

@@ -12,6 +12,7 @@ from ringipam.core.durable import Change, PutMeta, Stored
 from ringipam.errors import StoreError
 from ringipam.model.config import Config
 from ringipam.node.environment import Environment
+from ringipam.node.slowness import Slowness
 from ringipam.node.store.earlier import check_second
 from ringipam.node.store.store import Store
 from ringipam.node.store.writer import Writer
@@ -47,26 +48,47 @@ class Disk:
         self._store = store
         self._writer = writer
         self._token = trio.lowlevel.current_trio_token()
-        self.commit_here = writer.commit_here
-        """Commits in trio's thread if the disk is fast. Returns whether it did. Raises StoreError."""
+        self.slowness = Slowness()
+
+    def commit_here(self, changes: tuple[Change, ...]) -> bool:
+        """Commit in trio's thread if the disk is fast. Returns whether it did. Raises StoreError."""
+        self.slowness.begin()
+        try:
+            return self._writer.commit_here(changes)
+        finally:
+            self.slowness.end()
 
     def submit(self, changes: tuple[Change, ...], done: Callable[[StoreError | None], None]) -> None:
         """Start a commit. When it has ended, `done` is called in trio's thread, with None or with the error."""
 
+        def ended(error: StoreError | None) -> None:
+            self.slowness.end()
+            done(error)
+
         def finished(error: StoreError | None) -> None:
             with suppress(trio.RunFinishedError):
-                self._token.run_sync_soon(done, error)
+                self._token.run_sync_soon(ended, error)
 
+        self.slowness.begin()
         self._writer.submit(changes, finished)
 
     async def commit(self, changes: tuple[Change, ...]) -> None:
         """Commit, and return when the changes are durable. Raises StoreError."""
         await self._run(lambda: self._store.commit(changes))
 
-    async def displaced(self) -> StoreError:
-        """Wait until the database is no longer at its path, and return the error."""
+    async def watch(self, on_slow: Callable[[float], None]) -> StoreError:
+        """Wait until the database is no longer at its path, and return the error.
+
+        Meanwhile, `on_slow` is called when the disk becomes slow, also if that commit never ends.
+        """
+        commit_s = 0.0
         while True:
             await trio.sleep(CHECK_INTERVAL_S)
+            before_s, commit_s = commit_s, self.slowness.slow_commit_s
+            if commit_s and not before_s:
+                on_slow(commit_s)
+            if self.slowness.is_committing:
+                continue  # a commit checks the files itself
             try:
                 await self._run(self._store.verify_files)
             except StoreError as error:

@@ -150,12 +150,13 @@ class Driver:
         """Wait briefly so that other callers can share the commit, then start it.
 
         The commit of a lone caller runs in this thread if the disk is fast. Switching threads twice would take as long
-        as the commit, and other callers would have to wait for it anyway.
+        as the commit, and other callers would have to wait for it anyway. But the disk can become slow with any commit,
+        and beats must not wait for that.
         """
         self._commit_announced = True
         await trio.lowlevel.cancel_shielded_checkpoint()
         self._commit_announced = False
-        self._advance(here=self._outbox.alone)
+        self._advance(here=self._outbox.alone and not self._peer.serves_groups)
         self._idle.set()
 
     async def keep_time(self) -> None:
@@ -232,7 +233,8 @@ class Driver:
                 self._show()
             elif changes:
                 self._disk.submit(changes, self._committed)
-            if not (self._commit_announced or self._outbox.committing):  # otherwise a later call sets it
+            # Otherwise a later call sets it. That is too late for a beat if the commit is slow.
+            if not (self._commit_announced or self._outbox.committing) or self._peer.serves_groups:
                 self._set_alarm()
         except StoreError as error:
             self.fail(error)

@@ -34,6 +34,7 @@ from ringipam.node.identity import initial_changes, settings
 from ringipam.node.past import PastLeases
 from ringipam.node.ratelimit import Log, RateLimitedLog
 from ringipam.node.readonly import ReadOnlyView, is_shown
+from ringipam.node.slowness import slow_disk_warning
 from ringipam.node.store.history import history
 from ringipam.node.transport import Transport, bound_to, open_listeners
 
@@ -190,6 +191,9 @@ class Node(DualStack):
                 return answer
             if isinstance(answer, StatusReport):
                 answer.warnings += self.warnings
+                answer.slow_commit_s = self._disk.slowness.slow_commit_s  # now, as the answer has waited for the disk
+                if answer.slow_commit_s:
+                    answer.warnings.append(slow_disk_warning(answer.slow_commit_s))
             return await self.answered(verb, answer)
         raise NotReadyError("this node is shutting down")
 
@@ -267,7 +271,7 @@ class Node(DualStack):
         self._replaced = trio.Event()
 
     async def _watch_files(self, driver: Driver) -> None:
-        failure = await self._disk.displaced()
+        failure = await self._disk.watch(lambda commit_s: self._log.warning("%s", slow_disk_warning(commit_s)))
         if driver.failure is None:
             driver.fail(failure)
 

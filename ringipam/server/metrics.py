@@ -80,6 +80,11 @@ def _figures(status: Mapping[str, Any]) -> Iterator[Metric]:
     yield GaugeMetricFamily("ringipam_leases", "Leases of this node.", status["leases"])
     yield GaugeMetricFamily("ringipam_pending_requests", "Requests that wait for space.", len(status["pending"]))
     yield GaugeMetricFamily("ringipam_warnings", "Warnings in `ringipam status`.", len(status["warnings"]))
+    yield GaugeMetricFamily(
+        "ringipam_slow_commit_seconds",
+        "The longest commit of the last minute if it took 1 s or more, or 0.",
+        status["slow_commit_s"],
+    )
 
 
 def _pools(host: str, usage: Mapping[str, Any]) -> Iterator[Metric]:

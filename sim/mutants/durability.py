@@ -64,7 +64,7 @@ MUTANTS = (
         (
             Edit(
                 Effects.drain,
-                "effects.insert(0, Persist(tuple(self._changes)))",
+                "effects.insert(0, Persist(tuple(self._changes), passable))",
                 "effects[:0] = [Persist((change,)) for change in self._changes]",
             ),
         ),

@@ -49,6 +49,14 @@ tests:
       - {eval_time: 50m, expr: 'count(ALERTS{alertname="RingipamWarnings", alertstate="firing"})', exp_samples: []}
       - {eval_time: 61m, expr: 'count(ALERTS{alertname="RingipamWarnings", alertstate="firing"})', exp_samples: [{value: 1}]}
 
+  - name: one slow commit is no alert, a disk that stays slow is
+    interval: 1m
+    input_series:
+      - {series: 'ringipam_slow_commit_seconds{job="ringipam", instance="h1"}', values: 0 2 0x7 4x10}
+    promql_expr_test:
+      - {eval_time: 8m, expr: 'count(ALERTS{alertname="RingipamSlowDisk", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 16m, expr: 'count(ALERTS{alertname="RingipamSlowDisk", alertstate="firing"})', exp_samples: [{value: 1}]}
+
   - name: two hosts miss a third one, which is one alert
     interval: 1m
     input_series:

@@ -137,7 +137,8 @@ def test_every_query_finds_data_of_a_real_daemon(daemon: Daemon, prometheus: Pro
     # An alert that does not fire has no values, so its parts are asked, too.
     empty = {*panels, *SELECTOR.findall("\n".join([*ALERTS.values(), *variables]))}
     empty |= {
-        name.replace("_seconds", "_seconds_count") for name in re.findall(r"^\| `(ringipam_\w+)`", PAGE, re.MULTILINE)
+        name.replace("allocation_seconds", "allocation_seconds_count")
+        for name in re.findall(r"^\| `(ringipam_\w+)`", PAGE, re.MULTILINE)
     }
     ids = map("c{}".format, count())
 

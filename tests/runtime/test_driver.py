@@ -48,6 +48,7 @@ class Script:
 
     def __init__(self) -> None:
         self.deadline: int | None = None
+        self.serves_groups = False
         self.seen: list[Event] = []
         self.answers: dict[type[Event], Callable[[Event], list[Effect]]] = {}
 
@@ -149,6 +150,57 @@ async def test_an_answer_waits_for_the_disk() -> None:
         world.disk()
 
     assert caller.answer == STATUS
+
+
+@pytest.mark.parametrize("serves_groups", [False, True])
+async def test_only_a_host_that_serves_groups_never_commits_in_its_event_loop(*, serves_groups: bool) -> None:
+    world = World()
+    world.quick, world.script.serves_groups = True, serves_groups
+    world.script.on_ask(FACT)
+
+    async with asking(world) as (caller,):
+        assert (caller.answer is None) is serves_groups
+        if serves_groups:
+            world.disk()
+
+    assert caller.answer == STATUS
+
+
+async def test_a_beat_that_becomes_due_during_a_commit_is_on_time(autojump_clock: trio.testing.MockClock) -> None:
+    world = World()
+    world.script.serves_groups = True
+    world.script.on_ask(FACT)
+
+    def beat(_: Event) -> list[Effect]:
+        world.script.deadline = None
+        return []
+
+    world.script.answers[DeadlinePassed] = beat
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(world.driver.keep_time)
+        async with asking(world):
+            world.script.deadline = world.clock.now() + 100
+            world.driver.handle(Cancelled(99))
+            await trio.sleep(1)
+            assert DeadlinePassed() in world.script.seen
+            world.disk()
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_commit_begins_although_the_first_answer_behind_it_passes() -> None:
+    """That caller returns at once, so it cannot be the one who starts the commit."""
+    world = World()
+    world.script.on_ask(FACT)
+    unrelated = Persist((PutMeta("copied to", ""),), passable=True)
+
+    async with asking(world):
+        world.script.answers[Asked] = lambda event: [unrelated, Reply(cast(Asked, event).request, STATUS, passes=True)]
+        async with asking(world) as (renewal,):
+            assert renewal.answer is None
+            world.disk()
+
+    assert renewal.answer == STATUS
+    assert world.commits == [FACT.changes, unrelated.changes]
 
 
 async def test_an_answer_that_changes_nothing_needs_no_disk() -> None:

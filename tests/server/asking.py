@@ -191,6 +191,7 @@ class FakeNode:
             "peers": {"alive": 2, "suspect": 0, "dead": 1},
             "pending": [{"id": "c7", "subnet": "10.32.4.0/24", "waiting_for": "host2"}],
             "warnings": ["the clock went backwards"],
+            "slow_commit_s": 0.0,
         }
 
 

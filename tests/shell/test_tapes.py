@@ -245,7 +245,8 @@ class InTheSimulator:
 def check(replay: InTheRuntime | InTheSimulator) -> None:
     tape = replay.tape
     assert [plain(entry) for entry in replay.entries] == [plain(entry) for entry in tape.entries]
-    assert replay.carried == effects(tape, Send, Dial, Close)
+    carried = effects(tape, Send, Dial, Close)  # only the outbox sees the marks of a message
+    assert replay.carried == [Send(one.link, one.message) if isinstance(one, Send) else one for one in carried]
     replies = effects(tape, Reply)
     assert [comparable(replay.answers[r.request]) for r in replies] == [comparable(r.answer) for r in replies]
 

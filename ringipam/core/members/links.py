@@ -237,7 +237,7 @@ class Links(Part):
             self.history.commits.nonce,
             *(BeforeRing() if self.possession.cluster else self._told),
         )
-        self.effects.emit(Send(link, hello))
+        self.effects.emit(Send(link, hello, leads=True))
 
     def greeted(self, link: int, hello: Hello) -> bool:
         """Accept or refuse a greeting. Returns whether its link is usable now."""
@@ -325,7 +325,7 @@ class Links(Part):
 
     def _send(self, link: int, body: Body) -> None:
         """Send over a link that may not be usable."""
-        self.effects.emit(Send(link, Envelope(self.possession.ring_id, body)))
+        self.effects.emit(Send(link, Envelope(self.possession.ring_id, body), leads=True))
 
     def refusals(self, *, alone: bool) -> dict[str, str]:
         """Recent refusals, peer → reason: those where only the other host has a problem, or all others."""

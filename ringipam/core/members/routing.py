@@ -6,6 +6,8 @@ back to its origin, so the answer takes one path. This is the idea of AODV (RFC 
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from itertools import islice
 
 from msgspec.structs import replace
@@ -13,6 +15,7 @@ from msgspec.structs import replace
 from ringipam.core.events import Send
 from ringipam.core.members.links import Links
 from ringipam.core.part import Part
+from ringipam.core.passing import send_passing, send_probe
 from ringipam.core.state import State
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.links import Envelope
@@ -26,6 +29,9 @@ LINKED_WANTED = 6
 SEEN_MAX = 5_000
 """Maximum size of each cache."""
 
+_Mark = Callable[[int, Envelope], Send]
+"""Makes the effect that sends an envelope over a link."""
+
 
 class Router(Part):
     def __init__(self, state: State, links: Links) -> None:
@@ -37,15 +43,17 @@ class Router(Part):
         self._tried: dict[str, None] = {}
         """Targets of a first message that have not answered yet."""
         self.effects.send = self._send
+        self.effects.send_passing = partial(self._send, mark=send_passing)
+        self.effects.send_probe = partial(self._send, mark=send_probe)
 
-    def _send(self, target: str, body: Body) -> None:
+    def _send(self, target: str, body: Body, mark: _Mark = Send) -> None:
         direct = self._links.link_to(target)
         if direct is not None:
-            self.effects.emit(Send(direct, Envelope(self.possession.ring_id, body)))
+            self.effects.emit(mark(direct, Envelope(self.possession.ring_id, body)))
             return
         envelope = Envelope(self.possession.ring_id, body, self.me, target, self.rng.bits64() >> 1, HOPS_MAX)
         self._note(envelope)
-        self._pass_on(envelope, arrived_by="")
+        self._pass_on(envelope, arrived_by="", mark=mark)
 
     def lost(self, peer: str) -> None:
         """Forget the routes through `peer`, as the link to it is gone."""
@@ -78,7 +86,8 @@ class Router(Part):
     def counts(self) -> dict[str, int]:
         return {"ways learned": len(self._via), "envelopes seen": len(self._seen)}
 
-    def _pass_on(self, envelope: Envelope, arrived_by: str) -> None:
+    def _pass_on(self, envelope: Envelope, arrived_by: str, mark: _Mark = send_passing) -> None:
+        """Send an envelope towards its target. One that is only relayed says nothing of this host, so it passes."""
         target = envelope.target
         further = replace(envelope, hops=envelope.hops - 1)
         via = self._via.get(target, arrived_by)
@@ -95,7 +104,7 @@ class Router(Part):
         for peer in towards:
             link = self._links.link_to(peer)
             if link is not None:
-                self.effects.emit(Send(link, further))
+                self.effects.emit(mark(link, further))
 
     def _few(self, target: str, neighbours: list[str]) -> list[str]:
         """The neighbours for a first message to `target`; all of them if an earlier message was not answered."""

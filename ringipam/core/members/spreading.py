@@ -163,7 +163,7 @@ class Spreading(Part):
         sends, news = self.members.tick(self.effects.now, self._links.neighbours())
         self._probing.at(self.members.deadline)
         for peer, body in sends:
-            self.effects.send(peer, body)
+            self.effects.send_probe(peer, body)
         if news:
             self.effects.retry_requests = True
             self.members.spread((), tuple(news), self.me)
@@ -214,7 +214,7 @@ class Spreading(Part):
         if isinstance(body, PingRequest) and self._links.link_to(body.peer) is None:
             return  # the sender has already tried to reach the peer by relays
         for peer, answer in self.members.received(sender, body):
-            self.effects.send(peer, answer)
+            self.effects.send_probe(peer, answer)
         self._probing.at(self.members.deadline)
         if not isinstance(body, PingRequest) and body.position is not None:
             self._compare_position(sender, body.position, is_answer=isinstance(body, Ack))

@@ -151,7 +151,7 @@ class Groups(Part):
         self._virtual.answer(frozenset(address for _, address, *_ in up))
         if self._settings and self._beating.due_ms == NEVER:
             self._beating.within()
-        self.effects.reply(request, GroupsToKeep(up, self._returned, self._unleased()))
+        self.effects.reply_passing(request, GroupsToKeep(up, self._returned, self._unleased()))
 
     def _note_changes(self) -> None:
         for name, group in self._settings.items():
@@ -232,7 +232,7 @@ class Groups(Part):
         beat = Beat(self._beat, voters.number, wanted, support_ms, self.shared.hash_of((GROUP_PREFIX,)))
         for voter in voters.members:
             if voter != self.me:
-                self.effects.send(voter, beat)
+                self.effects.send_passing(voter, beat)
             elif isinstance(answer := self._supporter.answer(voter, beat), Support):
                 self._supported(voter, answer)
 
@@ -322,6 +322,11 @@ class Groups(Part):
     def has(self, name: str) -> bool:
         """Whether this host has a group."""
         return name in self._bids and self._bids[name].has_it
+
+    def serves(self) -> bool:
+        """Whether this host has, wants or votes for a group."""
+        is_voted_on = any(group.mode != AVAILABLE for group in self._settings.values())
+        return bool(self._bids) or (is_voted_on and self._voters.is_voter)
 
     def _is_invited(self, name: str) -> bool:
         return self.effects.now < self._invited_ms.get(name, 0)
@@ -439,7 +444,7 @@ class Groups(Part):
             message = GiveUp(self._beat, tuple(sorted(down)))
             for voter in dict.fromkeys(voter for voters in self._sets.values() for voter in voters.members):
                 if voter != self.me:
-                    self.effects.send(voter, message)
+                    self.effects.send_passing(voter, message)
                 else:
                     self._supporter.given_up(voter, message)
         invited: dict[str, list[str]] = {}
@@ -450,7 +455,7 @@ class Groups(Part):
                 if heir and heir != self.me:
                     invited.setdefault(heir, []).append(name)
         for heir, names in invited.items():
-            self.effects.send(heir, HandOver(tuple(names)))
+            self.effects.send_passing(heir, HandOver(tuple(names)))
         self._publish()
 
     def _handed_over(self, _: str, message: HandOver) -> None:

@@ -15,7 +15,7 @@ from ringipam.api.leases import ClaimAddress
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner
 from ringipam.features.virtual.collector import collect_neighbours
-from ringipam.features.virtual.requests import KeepGroups
+from ringipam.features.virtual.requests import KeepGroups, ReadGroups
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, now_s, running
 from ringipam.kernel.addresses import (
@@ -72,7 +72,7 @@ class GroupKeeper:
         self._commands = Commands(host.config.commands)
         self._hooks = HookRunner(nursery, self._commands)
         self._groups: Mapping[str, Group] = {}
-        self._plan_version = ""
+        self._plan_version = b""
         self._plan_due_s = 0.0
         self._up: dict[Interface, str] = {}
         """The addresses that are up, and their groups."""
@@ -125,10 +125,10 @@ class GroupKeeper:
         if trio.current_time() < self._plan_due_s:
             return
         self._plan_due_s = trio.current_time() + IDLE_S
-        plan = await self._host.plan.read()
-        if self._host.plan.version == self._plan_version:
+        plan = await answer_to(self._host.node, ReadGroups())
+        if plan.version == self._plan_version:
             return
-        self._plan_version, before, self._groups = self._host.plan.version, self._groups, plan.group
+        self._plan_version, before, self._groups = plan.version, self._groups, plan.groups
         self._cut_for = None
         self._failed.clear()
         self._delay_s.clear()

@@ -7,6 +7,7 @@ from msgspec import Meta, Struct, field
 
 from ringipam.api.fields import Switch, Text
 from ringipam.api.request import Outer, Report, Request, about, served
+from ringipam.model.plan import Group
 
 NEIGHBOURS_MAX = 256
 
@@ -59,6 +60,16 @@ class Drain(Request[DrainedReport], frozen=True):
     """
 
     on: Switch = True
+
+
+class GroupsOfPlan(Struct, frozen=True):
+    version: bytes
+    """Changes with the groups."""
+    groups: Mapping[str, Group]
+
+
+class ReadGroups(Request[GroupsOfPlan], frozen=True):
+    """Ask for the groups of the address plan. The daemon repeats this between its `KeepGroups`."""
 
 
 class GroupsToKeep(Struct, frozen=True):

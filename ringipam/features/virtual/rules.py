@@ -12,6 +12,7 @@ from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.leases import GroupLeases
 from ringipam.features.virtual.modes import Modes
 from ringipam.features.virtual.neighbours import NeighbourExchange
+from ringipam.features.virtual.planned import PlannedGroups
 from ringipam.features.virtual.reports import GroupReports
 from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import FirstVoters, Voters
@@ -23,6 +24,7 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
     voters = Voters(state, stored)
     supporter = Supporter(state, voters)
     groups = Groups(state, voters, supporter, virtual)
+    state.passing.serves_groups = groups.serves
     modes = peer.planner.groups = Modes(state, voters)
 
     def is_next(name: str) -> bool:
@@ -34,5 +36,5 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
     return [
         *(virtual, FirstVoters(state, peer.election), voters, supporter, groups, modes, first_start),
         GroupReports(state, groups, voters, virtual, first_start),
-        *(GroupLeases(state, peer.lasting), NeighbourExchange(state)),
+        *(GroupLeases(state, peer.lasting), NeighbourExchange(state), PlannedGroups(state)),
     ]

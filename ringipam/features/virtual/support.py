@@ -37,7 +37,7 @@ class Supporter(Part):
     def _beat(self, sender: str, beat: Beat) -> None:
         answer = self.answer(sender, beat)
         if answer is not None:
-            self.effects.send(sender, answer)
+            self.effects.send_passing(sender, answer)
 
     def answer(self, sender: str, beat: Beat) -> Support | NewerVoters | None:
         """Support a host for as long as its beat says, where no other host is supported."""

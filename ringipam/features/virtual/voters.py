@@ -83,6 +83,10 @@ class Voters(Part):
         self._note_stored()
         return self._current
 
+    @property
+    def is_voter(self) -> bool:
+        return self.me in self._current.members
+
     def _note_stored(self) -> None:
         """Note a set that has arrived as a document. The wait before a vote begins then."""
         versions = self.shared.documents.get(VOTERS, ())

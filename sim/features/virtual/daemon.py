@@ -12,18 +12,22 @@ import os
 import sys
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
+from ringipam.api.leases import Allocate
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.messages import SUPPORT_MS
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
 from ringipam.features.virtual.voters import LOST_MS
 from ringipam.model.address import address_text
-from ringipam.model.plan import Group, Plan
+from ringipam.model.plan import GROUP_PREFIX, Group, Plan
 from sim.checkers import Checker, Violation
+from sim.checkers.records import OneRecordAStep
 from sim.cluster import Request, World
+from sim.disk import CALM_DELAY_MS
 
 KEEP_MS = 100
 """How often a daemon asks the core."""
@@ -64,6 +68,8 @@ class Kernels(Checker):
         """Host → the life of the process that has not answered its daemon yet."""
         self._had: dict[int, str] = {}
         world.watch(self)
+        if not any(isinstance(checker, OneRecordAStep) for checker in world.checkers):
+            world.watch(OneRecordAStep(world))  # only with groups does anything pass a record
         for number, name in enumerate(world.hosts):
             world.loop.after(number, self._keep, name)
 
@@ -84,6 +90,11 @@ class Kernels(Checker):
 
     def answered(self, request: Request) -> None:
         if isinstance(request.verb, KeepGroups):
+            answer: Any = request.answer
+            stored = self.world.hosts[request.host].disk.durable.documents
+            for group, *_ in answer.up if isinstance(answer, GroupsToKeep) else ():
+                if f"{GROUP_PREFIX}{group}" not in stored:
+                    self.fail(f"{request.host} may have the group {group} up before it has stored it")
             self.world.loop.after(self._rng.below(5), self._apply, request, self.world.hosts[request.host].life)
 
     def _apply(self, request: Request, life: int) -> None:
@@ -139,10 +150,11 @@ class Outcome:
     """The longest time until all groups were up again after the faults had ended."""
 
 
-def run(seed: int, faults: int = 20) -> Outcome:
+def run(seed: int, faults: int = 20, *, slow_disks: bool = False) -> Outcome:
     """Run hosts with groups through random faults. Raises Violation.
 
     With more than three hosts, some leave, are removed, or are away until other voters have replaced them.
+    With `slow_disks`, a disk also becomes slow with each fault, and a container starts on its host.
     """
     hosts = 3 + seed % 4
     world = World(seed, hosts, "10.0.0.0/24", f"consensus={hosts}", checked=False, copies=2)
@@ -165,8 +177,12 @@ def run(seed: int, faults: int = 20) -> Outcome:
     world.ask(names[0], Apply(Plan(group=groups)))
     addresses = [place[0] for group in groups.values() for place in group.placed]
     longest = _await_groups(world, kernels, addresses)
-    for _ in range(faults):
+    for number in range(faults):
         _strike(world, kernels, rng)
+        if slow_disks:
+            host = rng.pick(world.members())
+            host.disk.delay_ms = 0, rng.between(500, 6_000)
+            world.ask(host.name, Allocate(f"c{number}", None, TIMEOUT_MS))
         world.run_for(rng.between(100, 9_000))
         if rng.chance(300):
             _mend(world, kernels)
@@ -207,7 +223,7 @@ def _strike(world: World, kernels: Kernels, rng: Rng) -> None:  # noqa: C901  # 
     elif len(names) > LEAST and host.up:
         if kind == 9:
             host.wanted = False
-            kernels.changes.append(world.ask(name, Leave(TIMEOUT_MS)))
+            kernels.changes.append(world.ask(name, Leave(TIMEOUT_MS, drop_leases=True)))
         else:
             world.crash(name)
         if kind == 10:
@@ -221,6 +237,11 @@ def _strike(world: World, kernels: Kernels, rng: Rng) -> None:  # noqa: C901  # 
 def _mend(world: World, kernels: Kernels) -> None:
     world.network.mend_all()
     kernels.unfit.clear()
+    longest_ms = max(host.disk.delay_ms[1] for host in world.hosts.values())
+    if longest_ms > CALM_DELAY_MS[1]:
+        for host in world.hosts.values():
+            host.disk.heal()
+        world.run_for(longest_ms)  # the commits that have begun
     for host in world.hosts.values():
         if not host.up and host.wanted:
             host.start()
@@ -254,6 +275,7 @@ def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) ->
     parser.set_defaults(do=main)
     parser.add_argument("--seeds", type=seeds, default=range(100), metavar="A..B", help="both included; 0..99 without")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
+    parser.add_argument("--slow-disks", action="store_true", help="a commit also takes up to 6 s on some hosts")
     parser.add_argument("--json", action="store_true", help="print the result as one JSON object")
 
 
@@ -262,7 +284,8 @@ def main(options: argparse.Namespace) -> int:
     found: list[Outcome] = []
     failed: dict[int, str] = {}
     with ProcessPoolExecutor(max(1, options.jobs)) as pool:
-        for seed, outcome in zip(options.seeds, pool.map(_tried, options.seeds), strict=True):
+        outcomes = pool.map(partial(_tried, slow_disks=options.slow_disks), options.seeds)
+        for seed, outcome in zip(options.seeds, outcomes, strict=True):
             if isinstance(outcome, str):
                 failed[seed] = outcome
                 print(f"seed {seed}: {outcome}", file=sys.stderr, flush=True)
@@ -281,8 +304,8 @@ def main(options: argparse.Namespace) -> int:
     return 1 if failed else 0
 
 
-def _tried(seed: int) -> Outcome | str:
+def _tried(seed: int, *, slow_disks: bool) -> Outcome | str:
     try:
-        return run(seed)
+        return run(seed, slow_disks=slow_disks)
     except Violation as violation:
         return str(violation)

@@ -147,7 +147,8 @@ class Host:
     def apply(self, event: Callable[..., None], *arguments: object) -> bytes:
         """Let an event happen, and return a digest of the state after it."""
         self.answer, self.released = None, False
-        self.state.effects.now, self.state.effects.send = self.now, self._send
+        self.state.effects.now = self.now
+        self.state.effects.send = self.state.effects.send_passing = self._send
         self.stored = copied(self.stored)
         event(self, *arguments)
         self._settle()

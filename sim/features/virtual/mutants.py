@@ -5,13 +5,15 @@ from __future__ import annotations
 from ringipam.core.members.history import History
 from ringipam.core.members.leaving import Leaving
 from ringipam.core.members.scopes import Scopes
+from ringipam.core.outbox import Outbox
+from ringipam.core.passing import Passing, send_probe
 from ringipam.core.space.holders import Holders
 from ringipam.core.space.pools import Pools
 from ringipam.core.space.virtual import GroupUse
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import Voters
-from sim.mutants.mutant import Edit, Explored, Mutant, caught_by_tests, one_user
+from sim.mutants.mutant import Edit, Explored, Mutant, Shown, caught_by_tests, one_user
 
 TURNS = {
     "votes-while-silent": "abb00b11ccc22",
@@ -31,6 +33,24 @@ def _explored(rule: str, name: str, does: str, world: str, steps: int, *edits: E
 
 
 MUTANTS = (
+    Mutant(
+        "beats-pass-every-record",
+        "S43",
+        "Beats and renewals also pass the records that they depend on.",
+        ("OneRecordAStep",),
+        (Edit(Passing.is_passable, "if all(map(self._is_unrelated, changes)):", "if True:"),),
+        shown=Shown(0, seconds=80),
+        features=True,
+    ),
+    Mutant(
+        "positions-pass-their-record",
+        "S43",
+        "A probe tells a position that is not on disk yet.",
+        ("OneRecordAStep",),
+        (Edit(send_probe, "if not isinstance(body, Ping | Ack) or body.position is None:", "if True:"),),
+        shown=Shown(0, seconds=80),
+        features=True,
+    ),
     _explored(
         "V1",
         "supports-two-hosts",
@@ -201,6 +221,12 @@ MUTANTS = (
     ),
 )
 TESTED = (
+    caught_by_tests(
+        "S43",
+        "beats-pass-the-greeting",
+        "A marked message can be the first on its link.",
+        Edit(Outbox._passing, "self._led += (effect.link,)", "pass"),
+    ),
     caught_by_tests(
         "S40",
         "supports-a-former-address",

@@ -16,6 +16,11 @@ def test_an_address_is_up_once_and_comes_back_after_the_faults(seed: int) -> Non
     assert run(seed).moves > 0
 
 
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_an_address_is_up_once_if_disks_are_slow_too(seed: int) -> None:
+    assert run(seed, faults=10, slow_disks=True).moves > 0
+
+
 def test_the_checker_sees_an_address_that_needs_no_majority() -> None:
     one_voter_is_enough = (
         Edit(Groups._until, "len(times) >= majority", "times"),
