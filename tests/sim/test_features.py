@@ -31,7 +31,11 @@ def test_every_feature_has_addresses_in_these_runs() -> None:
 
 @pytest.mark.feature("virtual", "spares", "machines", "by_routes")
 @pytest.mark.parametrize(
-    "name", ["group-without-a-lease", "no-time-to-object", "conflict-ends-unheard", "first-answer-confirms"]
+    "name",
+    [
+        *("group-without-a-lease", "no-time-to-object", "conflict-ends-unheard", "first-answer-confirms"),
+        *("late-second-step", "answer-before-the-server-offers"),
+    ],
 )
 def test_a_broken_rule_is_noticed(name: str) -> None:
     """With fewer features, other seeds than the known ones catch these mutants."""
