@@ -56,9 +56,15 @@ CHECKED_MS = 5_000
 """How long the check of a gateway counts. The address must still rest when the others hear that this host has it."""
 
 
+NAMED_GATEWAY = "cni-gateway"
+"""The `via` of the lease of a gateway that CNI names. With "cni", other hosts would not share the gateway."""
+
+
 class GatewayAllowed(Struct, frozen=True):
     is_certain: bool
     """False if a host that could know better is silent, or may be unknown to this one."""
+    must_lease: bool = False
+    """True if no host has the gateway yet. The caller claims it, with the label `NAMED_GATEWAY`, before it takes it."""
 
 
 class CheckGateway(Request[GatewayAllowed], frozen=True):

@@ -175,11 +175,20 @@ async def test_a_router_is_the_gateway_where_the_host_is_not(cni: Host, main: st
     assert await cni.addresses() == ["10.1.2.2"]
 
 
-async def test_a_named_gateway_is_not_leased(cni: Host) -> None:
-    said = await cni("ADD", conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.9"}, **PTP))
+async def test_a_named_gateway_is_leased_once_and_outlasts_its_containers(cni: Host) -> None:
+    network = conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.9"}, **PTP)
+    for container in "c1", "c2":
+        assert gateways(await cni("ADD", network, container=container)) == ["10.1.2.9"]
+        assert (await cni("DEL", network, container=container)).done
 
-    assert gateways(said) == ["10.1.2.9"]
-    assert len(await cni.leases()) == 1
+    assert [(one.id, one.interface) for one in await cni.leases()] == [(f"gateway:{SUBNET}", "10.1.2.9/24")]
+
+
+@pytest.mark.parametrize("gateway", ["10.1.3.1", "10.1.2.0", "10.1.2.255", "198.51.100.1"])
+async def test_a_named_gateway_need_not_be_a_host_address_of_the_subnet(cni: Host, gateway: str) -> None:
+    said = await cni("ADD", conf(ipam={"subnet": SUBNET, "gateway": gateway}, **PTP))
+
+    assert gateways(said) == [gateway]
 
 
 async def test_a_container_is_not_the_gateway_that_the_host_is_about_to_be(cni: Host) -> None:
@@ -208,6 +217,7 @@ async def test_a_gateway_is_checked_again_when_it_has_gone_with_the_last_contain
     network = conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.1"}, **PTP)
     assert (await cni("ADD", network)).done
     assert (await cni("DEL", network)).done
+    await cni.node.release(f"gateway:{SUBNET}")
     await cni.node.claim("user:first", "10.1.2.1/24")
 
     refused = await cni("ADD", network, container="c2")
@@ -224,7 +234,7 @@ async def test_the_gateway_of_a_later_range_is_checked_when_the_host_takes_it(cn
     refused = await cni("ADD", network, container="c2")
 
     assert (refused.number, "first" in refused.message) == (7, True)
-    assert await cni.addresses() == ["10.1.2.1", "10.1.3.2"]
+    assert await cni.addresses() == ["10.1.2.1", "10.1.3.1", "10.1.3.2"]
 
 
 async def test_a_host_takes_a_gateway_that_was_claimed_for_it(cni: Host) -> None:

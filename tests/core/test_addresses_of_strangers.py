@@ -494,7 +494,7 @@ def test_a_gateway_whose_owner_is_silent_is_taken_only_if_a_host_has_it_already(
     address = answer_of(world, "h2", Allocate("db", None, 5_000)).lease.at  # type: ignore[union-attr]
     answer_of(world, "h2", Release("db"))
     world.run_for(5_000)
-    assert answer_of(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True)
+    assert answer_of(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
 
     world.crash("h2")
     assert isinstance(answer_of(world, "h1", CheckGateway(address)), NotReadyError)

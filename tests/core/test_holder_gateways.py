@@ -90,7 +90,7 @@ def test_a_named_gateway_is_not_issued_before_its_host_has_said_that_it_has_it(t
     world.run_for(5_000)
     assert world.owner_of("10.0.0.2") == "h1"
 
-    assert answer(world, taker, CheckGateway(address)) == GatewayAllowed(is_certain=True)
+    assert answer(world, taker, CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
 
     assert "10.0.0.2" not in allocate_all(world, "h1")
     world.run_for(30_000)
@@ -119,7 +119,7 @@ def test_and_if_its_owner_stops_excluding_it() -> None:
 
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     restart(Range(address, address + 1))
-    assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True)
+    assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
 
     restart()
 
@@ -133,7 +133,7 @@ def test_a_gateway_is_not_issued_between_the_last_container_and_the_next_one() -
     world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     world.run_for(5_000)
-    assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True)
+    assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
     look(world, address)
     world.run_for(30_000)
 
@@ -212,9 +212,9 @@ def test_a_host_that_has_just_started_is_not_certain_that_a_gateway_is_free() ->
     world.crash("h1")
     world.restart("h1")
 
-    assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=False)
+    assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=False, must_lease=True)
     world.run_for(5_000)
-    assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True)
+    assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
 
 
 def test_the_gateway_of_a_departed_host_is_not_taken_while_its_owner_is_silent() -> None:

@@ -142,7 +142,7 @@ def test_an_owner_that_may_have_forgotten_a_lease_allows_no_new_gateway() -> Non
 
     world.restart("h2")
     world.run_for(5_000)
-    assert answer(world, "h1", CheckGateway(gateway.at + 1)) == GatewayAllowed(is_certain=True)
+    assert answer(world, "h1", CheckGateway(gateway.at + 1)) == GatewayAllowed(is_certain=True, must_lease=True)
 
 
 def test_the_refusal_does_not_propose_to_remove_the_former_peer_of_a_running_host() -> None:
@@ -222,7 +222,7 @@ def test_a_gateway_waits_for_an_owner_that_has_just_started() -> None:
     world.run_for(1_000)
     assert request.open
     world.run_for(2_500)
-    assert request.answer == GatewayAllowed(is_certain=True)
+    assert request.answer == GatewayAllowed(is_certain=True, must_lease=True)
 
 
 @pytest.mark.parametrize("is_taken", [True, False])

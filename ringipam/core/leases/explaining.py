@@ -86,7 +86,8 @@ class Explaining(Part):
             refusal = self.use.against_gateway(verb, heard, partial(why_holders_are_unknown, self))
             if refusal is None:
                 self.use.note_answer(address)
-            self.effects.reply(request, refusal or GatewayAllowed(is_certain and not was_on_hold and not is_stale))
+            is_certain &= not was_on_hold and not is_stale
+            self.effects.reply(request, refusal or GatewayAllowed(is_certain, self.use.must_lease(address, heard)))
 
         self.use.note_gateway(address)
         self._inquire(address, verb.timeout_ms, found, is_wanted=True, is_gateway=True)

@@ -1,11 +1,11 @@
-"""Says whether a host may take a named gateway. Hosts can share that, so it needs no lease (safety.md S37)."""
+"""Says whether a host may take a named gateway. The first host leases it, and others share it (safety.md S37)."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from ringipam.api.host import CHECKED_MS, CheckGateway
+from ringipam.api.host import CHECKED_MS, NAMED_GATEWAY, CheckGateway
 from ringipam.core.settings import name_of
 from ringipam.core.space.holders import Holder, may_be_router, may_still_use
 from ringipam.core.space.planned import Planned, is_no_router
@@ -58,11 +58,23 @@ class Gateways(Planned):
             return NotReadyError(f"this host cannot take {shown} as a new gateway: {self._history.fenced}")
         if is_new and silent and not owner and self._ranges.may_contain(address):  # any of them may own it (S26)
             return NotReadyError(f"{_any_of(silent)} may own the gateway {shown} and {why_silent(silent)}")
-        if owner in silent and not self.is_gateway_already(address, owner):
+        # An owner that has the gateway by a lease does not issue the address to anybody who asks for it.
+        unsure = () if any(lease.via == NAMED_GATEWAY for lease in leases) else (owner,)
+        if owner in silent and not self.is_gateway_already(address, *unsure):
             return NotReadyError(f"{name_of(owner)} owns the gateway {shown} and {why_silent([owner])}")
         if verb.has_ticket and silent and not leases and not self.is_gateway_already(address, *silent):
             return NotReadyError(f"{_any_of(silent)} may have the gateway {shown} by routes and {why_silent(silent)}")
         return None
+
+    def must_lease(self, address: int, heard: Heard) -> bool:
+        """Whether a gateway that this host may take needs a lease first, as nothing else keeps it from containers.
+
+        The rest after the question ends, and this host can be stopped or cut off before it has told the others that it
+        has the address. A gateway of which a host has told already needs none, so that works while the owner is silent.
+        """
+        within = self._ranges.of(address)
+        is_kept = heard.leases or address in self._shared.pools.gateways or self.is_gateway_already(address)
+        return within is not None and address in within.issuable and not is_kept
 
     def holder_of_gateway(self, address: int, leases: Iterable[Lease]) -> Holder | None:
         """Return who keeps this host from taking an address as a gateway. `leases` are its leases on all hosts.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping
 
-from ringipam.api.host import LookAround, ToSearch
+from ringipam.api.host import NAMED_GATEWAY, LookAround, ToSearch
 from ringipam.core.durable import DropMeta, Stored
 from ringipam.core.part import Part, Verbs
 from ringipam.core.space.needs import (
@@ -150,8 +150,10 @@ class Lookout(Part):
     def _is_ours(self, address: int) -> bool:
         """Whether a container of this host has an address. One that somebody has claimed for the host is its own."""
         lease = self._lease_of(address)
-        is_claimed = lease is not None and lease.class_ == STATIC and lease.at == address and not lease.via
-        return lease is not None and lease.class_ != "group" and not is_claimed
+        if lease is None:
+            return False
+        is_claimed = lease.class_ == STATIC and lease.at == address and lease.via in ("", NAMED_GATEWAY)
+        return lease.class_ != "group" and not is_claimed
 
     def _is_in_block(self, address: int) -> bool:
         """Whether only a block covers an address, and containers can get it."""

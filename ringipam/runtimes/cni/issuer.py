@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
 
 import trio
 
-from ringipam.api.host import CHECKED_MS, CheckGateway
+from ringipam.api.host import CHECKED_MS, NAMED_GATEWAY, CheckGateway, GatewayAllowed
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Source
 from ringipam.errors import InUseError, RequestError
 from ringipam.kernel.netlink import Netlink
@@ -101,7 +100,8 @@ class Issuer:
             if trio.current_time() > valid_until_s:
                 checked = set()
             # The leases have waited until this host has joined its ring, and heard the others. The first check has not.
-            checked |= await self._check_gateways(source for source in chosen if source.gateway not in checked)
+            unchecked = (source for source in chosen if source.gateway not in checked)
+            checked |= await self._check_gateways(unchecked, is_final=True)
             if later := [request for subnet, request in _gateway_requests(chosen).items() if subnet not in first]:
                 gateways += await self._ask(*later)
         except BaseException:
@@ -120,23 +120,41 @@ class Issuer:
         assert isinstance(answer, AllLeased)
         return answer.leased
 
-    async def _check_gateways(self, ranges: Iterable[AddressRange]) -> set[int]:
+    async def _check_gateways(self, ranges: Iterable[AddressRange], *, is_final: bool = False) -> set[int]:
         """Raise RequestError if somebody has the address that this host is about to get as a gateway.
 
         Returns those for which no other host is asked again if the ADD succeeds, for as long as this one has them. With
         `ptp`, a gateway goes with the last container, and somebody else can get it.
+
+        Only the final check leases a new gateway, so that an ADD without an address leaves nothing behind.
         """
         certain = set()
         for one in ranges:
             if one.host_is_gateway and one.gateway is not None:
-                check = CheckGateway(one.gateway, is_taken=self._has_taken(one.gateway))
-                try:
-                    answer: Any = await self._leases.asker.ask(check)
-                except InUseError as error:
-                    raise RequestError(error.message) from None
-                if answer.is_certain:
+                answer = await self._check(one.gateway)
+                if answer.must_lease and is_final:
+                    await self._lease_named(one, one.gateway)
+                if answer.is_certain and (is_final or not answer.must_lease):
                     certain.add(one.gateway)
         return certain
+
+    async def _check(self, gateway: int) -> GatewayAllowed:
+        try:
+            answer = await self._leases.asker.ask(CheckGateway(gateway, is_taken=self._has_taken(gateway)))
+        except InUseError as error:
+            raise RequestError(error.message) from None
+        assert isinstance(answer, GatewayAllowed)
+        return answer
+
+    async def _lease_named(self, one: AddressRange, gateway: int) -> None:
+        """Claim a gateway under the id that Docker's driver uses too, so that both can share it (safety.md S37)."""
+        length = one.subnet.prefix_len if gateway in one.subnet.issuable else one.subnet.bits
+        labels = {VIA: NAMED_GATEWAY, NAMED: "1"}
+        try:
+            await self._leases.asker.ask(ClaimAddress(gateway_id(one.subnet), gateway, length, ADD_MS, labels=labels))
+        except InUseError:  # another host may have been faster with the same gateway
+            if (await self._check(gateway)).must_lease:
+                raise
 
     def _has_taken(self, gateway: int) -> bool:
         if gateway not in self._gateways:
