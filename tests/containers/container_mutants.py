@@ -149,7 +149,7 @@ MUTANTS = (
         "`reconcile` frees what was leased after its list was made.",
         RULE,
         (Edit(orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
-        Shown(14),
+        Shown(16),
     ),
     Mutant(
         "reconcile-frees-what-others-look-after",
