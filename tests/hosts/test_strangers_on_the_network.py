@@ -89,6 +89,7 @@ def test_a_gateway_that_is_back_on_the_host_for_another_holder_is_not_taken_agai
     host, gateway = lab.hosts[1], "10.99.3.250"
     main = {"type": "ptp", "ipam": {"type": "ringipam", "subnet": RANGE, "gateway": gateway}}
     assert cni(host, "ended", **main)[0] == 200
+    host.cli("release", f"gateway:{RANGE}", gateway)
     host.cli("claim", "user:bob", f"{gateway}/22")
     run(*host.inside, "ip", "address", "add", f"{gateway}/32", "dev", "lo")
 

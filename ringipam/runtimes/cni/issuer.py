@@ -15,7 +15,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import way_to
 from ringipam.model.address import Cidr, parse_subnet
 from ringipam.model.attachment import SAME, SET
-from ringipam.model.lease import NAMED, VIA, Lease, gateway_id, network
+from ringipam.model.lease import NAMED, ROLE, SHARED_GATEWAY, VIA, Lease, gateway_id, network
 from ringipam.model.plan import TRIES_PER_REQUEST
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.ranges import AddressRange, Ipam, RangeSet, range_with
@@ -149,7 +149,7 @@ class Issuer:
     async def _lease_named(self, one: AddressRange, gateway: int) -> None:
         """Claim a gateway under the id that Docker's driver uses too, so that both can share it (safety.md S37)."""
         length = one.subnet.prefix_len if gateway in one.subnet.issuable else one.subnet.bits
-        labels = {VIA: NAMED_GATEWAY, NAMED: "1"}
+        labels = {VIA: NAMED_GATEWAY, ROLE: SHARED_GATEWAY, NAMED: "1"}
         try:
             await self._leases.asker.ask(ClaimAddress(gateway_id(one.subnet), gateway, length, ADD_MS, labels=labels))
         except InUseError:  # another host may have been faster with the same gateway

@@ -122,7 +122,7 @@ def test_fifty_containers_move_to_ringipam_and_back_without_a_restart(
     program, state = install(tmp_path, daemon, monkeypatch), tmp_path / "networks"
 
     def leased() -> dict[str, str]:
-        return {lease.id: str(lease.address) for lease in client.leases()}
+        return {lease.id: str(lease.address) for lease in client.leases() if str(lease.address) != GATEWAY}
 
     assert all(runtime.start(f"old{number}") for number in range(50))
 
@@ -149,7 +149,7 @@ def test_fifty_containers_move_to_ringipam_and_back_without_a_restart(
     freed = runtime.running["old3"]
     runtime.stop("old3")
     client.claim("printer", f"{freed}/26")
-    assert len(run("hand-back", state).out.splitlines()) == 59
+    assert len(run("hand-back", state).out.splitlines()) == 60, "also the gateway"
     assert run("hand-back", state).out == ""
     runtime.ipam["type"] = "host-local"
     daemon.stop()
