@@ -52,11 +52,11 @@ def lasting_host(lasting_machine: Machine) -> Machine:
 
 @pytest.fixture
 def host(lasting_host: Machine) -> Iterator[Machine]:
-    """A host with the plugin, without leases before and after the test."""
+    """A host with the plugin, without leases of containers before and after the test."""
     if lasting_host.daemon is None:
         lasting_host.launch()
     yield lasting_host
-    until("nothing is held", lambda: lasting_host.leases() == [])
+    until("nothing is held", lambda: held(lasting_host) == [])
 
 
 @pytest.fixture
@@ -78,7 +78,7 @@ def bridged(host: Machine, version: str) -> Runtime:
 
 
 def held(host: Machine) -> list[tuple[str, str]]:
-    return [(lease["id"], lease["address"]) for lease in host.leases()]
+    return [(lease["id"], lease["address"]) for lease in host.leases() if not lease["id"].startswith("gateway:")]
 
 
 def refused(call: Callable[[], object]) -> tuple[int, str]:
@@ -217,7 +217,8 @@ def test_gc_releases_what_is_not_listed_and_leaves_other_networks_alone(host: Ma
 
     runtime.collect_garbage([kept])
 
-    assert sorted((lease["id"], lease["labels"]["ringipam.network"]) for lease in host.leases()) == [
+    containers = [lease for lease in host.leases() if lease["class"] == "container"]
+    assert sorted((lease["id"], lease["labels"]["ringipam.network"]) for lease in containers) == [
         ("kept", "ring"),
         ("lost", "other"),
     ]

@@ -86,7 +86,7 @@ class Explaining(Part):
             refusal = self.use.against_gateway(verb, heard, partial(why_holders_are_unknown, self))
             if refusal is None:
                 self.use.note_answer(address)
-            is_certain &= not was_on_hold and not is_stale
+            is_certain = is_certain and not was_on_hold and not is_stale
             self.effects.reply(request, refusal or GatewayAllowed(is_certain, self.use.must_lease(address, heard)))
 
         self.use.note_gateway(address)
