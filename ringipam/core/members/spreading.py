@@ -196,7 +196,10 @@ class Spreading(Part):
             )
 
     def reconcile(self, neighbour: str) -> None:
-        """Start anti-entropy with a neighbour, after which both have the same ring and member list."""
+        """Start anti-entropy with a neighbour, after which both have the same ring and member list.
+
+        Each exchange has a new salt, so that a collision of fingerprints cannot persist (safety.md S21).
+        """
         salt = self.rng.bits64().to_bytes(8, "big")
         first = first_message(self._ring_parts(), self.members.roster, self.register, salt, len(self.ranges.all))
         self.effects.send(neighbour, first)
@@ -438,7 +441,10 @@ class Spreading(Part):
             self.effects.send(sender, Members(tuple(self.members.within(spans)), spans, self.shared.within(spans)))
 
     def _send_plan(self, peer: str, spans: tuple[Range, ...]) -> None:
-        """Exchange the plan before the comparison goes on, which would bring it piece by piece (safety.md S40)."""
+        """Exchange the plan before the comparison goes on, which would bring it piece by piece (safety.md S40).
+
+        Between two pieces, the addresses of a renamed pool would be in no pool, and open to every request.
+        """
         *first, last = self.shared.plan_within(spans) or [()]
         for versions in first:
             self.effects.send(peer, Members((), (), versions))

@@ -1,4 +1,8 @@
-"""Says whether a host may take a named gateway. The first host leases it, and others share it (safety.md S37)."""
+"""Says whether a host may take a named gateway. The first host leases it, and others share it (safety.md S37).
+
+An answer on the network refuses no gateway. It can come from another host that shares the gateway, and Docker does not
+say whether its network is a bridge that takes the address, or only points to a router.
+"""
 
 from __future__ import annotations
 

@@ -22,14 +22,14 @@ from ringipam.model.plan import AVAILABLE, GROUP_PREFIX, TAKEOVER_S, Group
 BEAT_MS = 500
 HOLD_MS = 3_000
 """How long an address may be up after a majority was asked for it. With the second by which the kernel may be late, and
-clocks that differ by a tenth, this is shorter than `SUPPORT_MS` (safety.md V2)."""
+clocks that differ by a tenth, this is shorter than `SUPPORT_MS`: (3 + 1) / 0.9 < 5 / 1.1 (safety.md V2)."""
 ASKED_MS = 1_000
 """After a change to mode `majority`, what is up stays up until the voters have been asked. Others notice the loss of a
 host only later."""
 HELD = 80
 """The safety margin of the holder's lease, in per cent: with shorter support, it is shorter by this share of that."""
 TRY_MS = 1_000
-"""How long a host tries to get a group before it lets others try."""
+"""How long a host tries to get a group before it lets others try (safety.md V5)."""
 WAIT_MS = 500, 2_000
 """How long it then waits, at random."""
 LATE_MS = 3_000

@@ -239,7 +239,11 @@ class GroupKeeper:
                 self._refused[holder.partition(":")[2]] = error.message
 
     def _put(self, place: Interface, name: str, until_s: float, there: Sequence[Present]) -> None:
-        """Add an address for whole seconds, or renew it. With less than one left, it ends by itself."""
+        """Add an address for whole seconds, or renew it. With less than one left, it ends by itself.
+
+        The kernel counts the lifetime from the call. So a freeze after the clock was read extends it, which is why V2
+        assumes that no freeze lasts longer than 2 s.
+        """
         seconds = int(until_s - now_s())
         if seconds < 1 or (place in self._up and until_s < self._until_s[place] + RENEW_S):
             return
