@@ -36,3 +36,20 @@ def test_all_hosts_agree_10_seconds_after_the_partition_heals_and_status_names_b
             [warning] = [text for text in host.view("status")["warnings"] if "the pool pods" in text]
             assert "at the same time" in warning
             assert {"h1", "h3"} <= {*warning.replace(",", "").split()}
+
+
+def test_a_file_without_changes_wins_against_an_earlier_plan_of_a_silent_host(tmp_path: Path) -> None:
+    with Lab(tmp_path, 3) as lab:
+        lab.launch_all("--init", "consensus=3")
+        first, _, cut_off = lab.hosts
+        (file := tmp_path / "plan.toml").write_text('[pool.pods]\ncidr = "10.32.0.0/16"\n')
+        first.cli("apply", str(file), "--yes")
+        until("all know the first plan", lambda: len(plans(lab)) == 1)
+        cut_off.cut()
+        apply(cut_off, "10.32.0.0/18")
+
+        until("h3 is silent", lambda: "cannot be reached" in first.cli("apply", str(file), "--yes"), 60)
+        cut_off.mend()
+
+        until("they agree again", lambda: len(plans(lab)) == 1)
+        assert cut_off.view("plan")["plan"]["pool"]["pods"]["cidr"] == "10.32.0.0/16"
