@@ -149,7 +149,7 @@ class Finder(Part):
         verb = item.verb
         # The ranges or a pool may have changed meanwhile.
         if item.ranges != self.ranges.preferred or (
-            item.pools is not self.pools.all and (item.held_back or getattr(verb, "pool", ""))
+            item.pools is not self.pools.all and (item.held_back or getattr(verb, "pool", "") != "")
         ):
             self.stop_search(item)
             item.source_index, item.blocks = 0, None

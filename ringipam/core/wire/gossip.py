@@ -22,7 +22,7 @@ class DocumentVersion(NamedTuple):
 
     name: Annotated[str, limits.DOCUMENT_NAME_LENGTH_MAX]
     number: Count
-    """One more than the greatest that the writer knew."""
+    """More than the greatest that the writer knew."""
     writer: PeerId
     content: Annotated[str, DOCUMENT_LENGTH_MAX, Check("ASCII", str.isascii)]
     """JSON, or "" if the document was deleted."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from ringipam.api.host import NAMED_GATEWAY
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.features.importing.changes import addresses_of, pools_of
@@ -122,7 +123,8 @@ def _warn_of_gateways(
 ) -> None:
     for name, cidrs in subnets.items():
         for cidr in cidrs:
-            gateways = [str(one.address) for one in own if one.id == gateway_id(cidr) and one.via == "cni"]
+            of_cni = (one for one in own if one.via in ("cni", NAMED_GATEWAY))
+            gateways = [str(one.address) for one in of_cni if one.id == gateway_id(cidr)]
             gateways += [pool.gateway for pool in pools if pool.gateway and pool.subnet == cidr]
             first = address_text(cidr.start + 1)
             default = f"unless the configuration of {name} names a gateway, host-local takes {first}"
