@@ -87,6 +87,8 @@ class NobodyWasToldTwice(Checker):
                 shown = {lease.lease for lease in leases}
                 ages = dict(copied)
                 for address, told in self._expected.pop(request.number):
+                    if self._is_device(address, told):
+                        continue
                     if told.host in ages:
                         known_ms = self.world.loop.now - 1_000 * (ages[told.host] + 1) - COPIED_MS
                         # After a clock has jumped, the age is wrong.
@@ -95,6 +97,12 @@ class NobodyWasToldTwice(Checker):
                     if told.lease not in shown and told.host not in missing and self._told.get(address) == told:
                         text = address_text(address)
                         self.fail(f"{request.host} does not list {text}, which {told.id} holds on {told.host}")
+
+    def _is_device(self, address: int, told: _Told) -> bool:
+        """A device has a lasting lease. As with users, a host lists it only once it has heard of it."""
+        host = self.world.hosts.get(told.host)
+        known = host.disk.durable.register.get(address) if host is not None else None
+        return known is not None and known.lease.lease == told.lease
 
     def _hold(self, host: str, lease: Lease) -> None:
         now = _Told(host, lease.id, lease.lease)
