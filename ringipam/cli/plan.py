@@ -6,6 +6,7 @@ import sys
 import tomllib
 from argparse import Namespace
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import cache, partial
 from io import TextIOWrapper
 from typing import TYPE_CHECKING, Any
@@ -66,13 +67,8 @@ def _apply(options: Namespace) -> None:
     seen = current["version"]
     if options.merge:
         plan = _merged(current["plan"], plan)
-    try:
+    with _placing_errors(text, options.file):
         planned = daemon.apply(plan, based_on=seen, dry_run=True)
-    except RequestError as error:
-        if not isinstance(keys := error.details.get("keys"), list) or not keys:
-            raise
-        name = "standard input" if options.file == "-" else options.file
-        raise RequestError(f"{place_in_toml(text, name, keys)}: {error.message}") from None
     if not options.json:
         for line in _differences(planned["changes"]):
             print(line)
@@ -91,6 +87,18 @@ def _apply(options: Namespace) -> None:
         print_json(planned)
     elif not planned["changes"]:
         print("no changes")
+
+
+@contextmanager
+def _placing_errors(text: str, file: str) -> Iterator[None]:
+    """Add the file and the line to an error that names keys of the plan."""
+    try:
+        yield
+    except RequestError as error:
+        if not isinstance(keys := error.details.get("keys"), list) or not keys:
+            raise
+        name = "standard input" if file == "-" else file
+        raise RequestError(f"{place_in_toml(text, name, keys)}: {error.message}") from None
 
 
 def _merged(current: dict[str, Any], plan: dict[str, Any]) -> dict[str, Any]:
