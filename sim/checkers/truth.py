@@ -10,10 +10,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.api.leases import Allocate, AllocateAll
 from ringipam.core.durable import Change
-from ringipam.core.events import Effect, Event, Received
-from ringipam.core.wire.links import Envelope
+from ringipam.core.events import Effect, Event
 from ringipam.core.wire.members import Standing
-from ringipam.core.wire.space import Grant
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from sim.checkers.base import Checker, parts
 from sim.checkers.offered import offered
@@ -39,7 +37,6 @@ class NoSpaceIsTrue(Checker):
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self._open: dict[int, list[_Wanted]] = {}  # request → each address that it is for
-        self._granted_ms: dict[str, int] = {}  # host → when it was last granted space, in runs with all features
 
     def asked(self, request: Request) -> None:
         calm = self.world.loop.now - self.world.calm_since > SETTLED_MS and self.world.network.whole
@@ -69,9 +66,6 @@ class NoSpaceIsTrue(Checker):
         return any(host.peer.space.pick(*piece) is not None for piece in pieces)
 
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
-        message = event.message if self.world.features is not None and isinstance(event, Received) else None
-        if isinstance(message, Envelope) and isinstance(message.body, Grant):
-            self._granted_ms[host.name] = self.world.loop.now
         for wanted in chain.from_iterable(self._open.values()) if self._open else ():
             if host.name in wanted.free and not self._free(host, wanted.asker, wanted.verb):
                 del wanted.free[host.name]
@@ -86,9 +80,6 @@ class NoSpaceIsTrue(Checker):
         found = self._open.pop(request.number, None)
         if found is None or self.world.calm_since > request.asked_ms - SETTLED_MS:
             return
-        is_late = self.world.loop.now >= request.asked_ms + getattr(request.verb, "timeout_ms", 0) * 9 // 10
-        if is_late and self._granted_ms.get(request.host, 0) >= request.asked_ms:
-            return  # it found space, but searches each grant for devices first, and others can get it meanwhile
         if isinstance(request.answer, NoSpaceError | RequestTimeoutError) and found and all(one.free for one in found):
             free = sorted({name for one in found for name in one.free})
             self.fail(f"{request.host} said {request.answer} while {free} had free addresses")

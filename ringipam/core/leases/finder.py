@@ -186,6 +186,7 @@ class Finder(Part):
                     return found
                 resting = resting or found  # issued only if no other source has a free address
         if must_wait:
+            self.strangers.awaited_ms = self.effects.now + self.settings.donor_ms
             return None
         if resting is None:
             return self._find_address(item, verb, taken, waiting) if self._search(item, taken) else None

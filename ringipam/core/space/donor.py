@@ -132,9 +132,12 @@ class Donor(Part):
             pieces = difference(pieces, taken)
         pieces = difference(self.use.without_strangers(pieces), self.use.configured_within(request.start, request.end))
         want = max(1, request.want)
-        found = [self.use.space.block_to_grant(*piece, want, request.urgent) for piece in pieces]
+        # Otherwise hosts would take the last addresses from each other before any search for strangers has ended.
+        awaited = list(self.strangers.awaited())
+        unawaited = difference(pieces, awaited) if awaited else pieces
+        found = [self.use.space.block_to_grant(*piece, want, request.urgent) for piece in unawaited]
         best = max((block for block in found if block is not None), key=lambda block: block.size, default=None)
-        if best is None and self.possession.awaits_round(request.start, request.end):
+        if best is None and (unawaited != pieces or self.possession.awaits_round(request.start, request.end)):
             self._deny(asker, request, Denial.NOT_YET)
         elif best is None:
             resting = any(self.use.space.has_strict_rest(*piece) for piece in pieces)

@@ -126,6 +126,8 @@ class Strangers:
         """`Members.returns` when these were searched for."""
         self.taken: SortedDict = SortedDict()
         """Address → who answered."""
+        self.awaited_ms = 0
+        """Until when a request here counts as waiting for a search."""
         self.wanted: dict[int, None] = {}
         """The addresses to search for next."""
         self._searched: set[int] = set()
@@ -409,6 +411,10 @@ class Strangers:
 
     def is_searched(self, address: int) -> bool:
         return address in self._searched
+
+    def awaited(self) -> Iterable[Range]:
+        """The addresses that are being searched for, while a request here waits for that."""
+        return to_ranges(sorted({*self.wanted, *self._searched})) if self._effects.now < self.awaited_ms else ()
 
     def next_search(self) -> list[int]:
         """Return the addresses that the daemon searches for now."""

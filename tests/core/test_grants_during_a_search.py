@@ -1,0 +1,38 @@
+"""A host keeps the addresses that it searches for on behalf of a waiting request."""
+
+from __future__ import annotations
+
+from solo import Solo, granted, request
+from test_addresses_of_strangers import Network
+from test_weave_defects import B
+
+from ringipam.api.leases import Allocate, Leased
+from ringipam.core.wire.space import Denial, Denied
+
+
+def searching() -> Network:
+    """The host has two addresses, and has just learned that it can search their network."""
+    network = Network(Solo("10.0.0.0/30"), near=())
+    network.solo.link(B)
+    network.solo.peer.state.strangers.heard((network.solo.settings.ranges[0],), (), {}, lambda _: False)
+    return network
+
+
+def test_another_host_has_to_wait_while_a_request_here_waits_for_the_search() -> None:
+    solo = searching().solo
+    waiting = solo.ask(Allocate("c1", None, 5_000))
+    assert waiting not in solo.answers
+
+    answers = solo.receive(B, request(1, solo))
+
+    assert [answer.reason for answer in answers if isinstance(answer, Denied)] == [Denial.NOT_YET]
+    network = Network(solo, near=solo.settings.ranges)
+    network.solo.wait(200)
+    assert isinstance(solo.answers[waiting], Leased)
+    assert granted(solo.receive(B, request(2, solo))).segments
+
+
+def test_a_search_for_which_nobody_waits_keeps_nothing() -> None:
+    solo = searching().solo
+
+    assert granted(solo.receive(B, request(1, solo))).segments
