@@ -58,7 +58,7 @@ def test_an_id_of_weaves_api_keeps_its_address_and_status_names_the_option(tmp_p
         assert host.http("POST", "/ip/after") == (200, "10.1.227.1/24")
         assert host.http("GET", "/ipinfo/defaultsubnet") == (200, HIGH)
         told = [line.split()[0] for line in host.cli("status").splitlines() if f"--subnet {LOW}" in line]
-        assert told == ["subnet", "warning"]
+        assert told == ["warning"], "the line of the subnet stays for ever, so it gives no advice"
 
 
 def test_range_add_proposes_a_pool_only_where_that_keeps_the_default(tmp_path: Path) -> None:
