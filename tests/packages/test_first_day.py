@@ -81,6 +81,11 @@ def ping(host: Debian, engine: str, network: str, address: str) -> None:
     host.run(f"{engine} run --rm --network {network} --cap-add NET_RAW busybox ping -c 1 -w 20 {address}")
 
 
+def wait_for_routes(host: Debian) -> None:
+    """A host gets its cable only after the boot, and `ping` sends one packet."""
+    until(f"{host.name} has its routes", lambda: "via" in host.run("ringipam routes --no-test"), 60)
+
+
 def warnings(host: Debian) -> list[str]:
     found: list[str] = json.loads(host.run("ringipam status --json"))["warnings"]
     return found
@@ -107,7 +112,7 @@ def test_debian_12_with_docker(make: Make) -> None:
     host1.run("ringipam setup --yes --read-docker-api")
     until("the daemon has read the API", host1.machine.path("/var/lib/ringipam/docker-engine").exists)
     host2.boot()
-    until("host2 reaches host1", lambda: "via" in host2.run("ringipam routes --no-test"), 60)
+    wait_for_routes(host2)
     ping(host2, "docker", "web", host1.run("docker exec c1 hostname -i"))
 
     host2.run("docker network rm web; ringipam uninstall --yes --delete-data")
@@ -136,6 +141,7 @@ def test_debian_13_with_podman_5(make: Make) -> None:
     assert f"{address}]" in host1.run("podman exec c1 cat /tmp/log")
 
     host2.reboot()
+    wait_for_routes(host2)
     ping(host2, "podman", "web", SHOWN)
     assert "ringipam podman remove web" in host2.fails("ringipam uninstall --yes --drop-leases")
     host2.run("podman network rm web; ringipam podman remove web; ringipam podman create web")
