@@ -60,7 +60,7 @@ def test_the_plan_uses_every_setting_of_its_release(releases: dict[str, Release]
     plan = tomllib.loads((release.folder / "programs/plan.toml").read_text())
 
     known = {name for one in json.loads(done.stdout)["$defs"].values() for name in one["properties"]}
-    assert known - set(settings_in(plan)) == set()
+    assert known - {"tables"} - set(settings_in(plan)) == set()  # `tables` holds those of features, and is no setting
 
 
 def settings_in(part: Mapping[str, Any]) -> Iterator[str]:

@@ -405,7 +405,7 @@ def write_6d3012d(release: Release, directory: Path) -> View:
 
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────
 
-WRITERS = {"a8de303": write_a8de303, "65d34e1": write_65d34e1, "6d3012d": write_6d3012d}
+WRITERS = {"a8de303": write_a8de303, "65d34e1": write_65d34e1, "6d3012d": write_6d3012d, "aa07e0e": write_6d3012d}
 
 
 def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -68,7 +68,9 @@ def test_hosts_change_their_release_one_by_one_under_load_and_faults(archive: st
     assert result.marks["a host was downgraded"]
 
 
-@pytest.mark.parametrize(("options", "release"), [("--seed 1", "0.2"), ("--seed 2", "0.3"), ("0.3 --seed 1", "0.3")])
+@pytest.mark.parametrize(
+    ("options", "release"), [("--seed 1", "0.3"), ("--seed 2", "0.2"), ("--seed 3", "0.4"), ("0.4 --seed 1", "0.4")]
+)
 def test_a_mixed_run_can_be_saved_and_replayed(
     options: str, release: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -18,7 +18,6 @@ from ringipam.core.wire.members import AreaUsage, UsageFound, UsageQuery
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.plan import Plan, Pool
 from sim.world.cluster import World
-from sim.world.releases import ARCHIVES
 
 RANGE, DB = "10.0.0.0/16", Pool("10.0.200.0/24")
 """The pool lies in the part of one founder."""
@@ -193,8 +192,8 @@ def test_the_age_is_not_known_of_a_record_that_arrives_after_the_end_of_its_host
     assert (area["leased"], area["age_s"], by_host(area, "age_s")["h3"]) == (3, None, None)
 
 
-@pytest.mark.parametrize("release", ARCHIVES)
-def test_a_host_of_an_earlier_release_is_shown_from_its_record_and_keeps_its_links(release: str) -> None:
+@pytest.mark.parametrize("release", ["0.2", "0.3"])
+def test_a_host_of_a_release_before_0_4_is_shown_from_its_record_and_keeps_its_links(release: str) -> None:
     """h3 has no link with h1, so h1 asks it through h2."""
     world = with_old_host(release, RANGE)
     with_pool(world)

@@ -1,0 +1,103 @@
+"""Uses the daemon of `ringipam.toml` with both clients."""
+
+import asyncio
+import tomllib
+
+from ringipam import AsyncClient, Client, InUseError, Lease, NoSpaceError, NotFoundError, OutOfRangeError, RequestError
+
+MINE = {"runtime": "mine"}
+
+
+def use(client: Client) -> None:
+    client.prime(timeout=10)
+    first = client.allocate("web", labels=MINE)
+    assert isinstance(first, Lease)
+    assert (first.interface, first.class_, first.host) == ("10.32.0.2/16", "container", "host1")
+    assert client.allocate("web", None, 30.0, MINE, "container") == first
+    pair = client.allocate_all("db", ["10.32.0.0/16", "fd00:32::/64"], labels=MINE)
+    assert [lease.interface for lease in pair] == ["10.32.0.3/16", "fd00:32::2/64"]
+    claimed = client.claim("printer", "10.32.0.9/16", labels=MINE)
+    assert claimed.class_ == "static"
+    for wrong, address in (InUseError, "10.32.0.9/16"), (OutOfRangeError, "10.99.0.9/16"):
+        try:
+            client.claim("other", address, 5)
+        except wrong as error:
+            assert error.code in ("in_use", "out_of_range")
+        else:
+            raise AssertionError(address)
+
+    status = client.status()
+    assert {one["range"] for one in status["ranges"]} >= {"10.32.0.0/12", "fd00:32::/48"}
+    assert (status["state"], status["serving"], status["leases"]) == ("ready", True, 4)
+    assert client.ring()["tokens"]
+    assert client.peers()["peers"] == client.conflicts()["conflicts"] == []
+    assert client.history(first.address)["history"]
+    assert client.why("10.32.0.2")["leases"][0]["id"] == "web"
+    assert client.overview(by="class")["rows"]
+    assert client.machines()["machines"] == []
+
+    assert client.reconcile([], older_than=0, labels=MINE, dry_run=True)
+    assert {lease.id for lease in client.reconcile(["db"], older_than=0, labels=MINE)} == {"web"}
+    assert [lease.lease for lease in client.release("printer", lease=claimed.lease)] == [claimed.lease]
+    assert len(client.release("db")) == 2
+    try:
+        client.release("db")
+    except NotFoundError as error:
+        assert isinstance(error, RequestError)
+    assert client.leases() == []
+
+
+def plan(client: Client) -> None:
+    with open("plan.toml", "rb") as file:
+        wanted = tomllib.load(file)
+    version = client.plan()["version"]
+    assert client.apply(wanted, dry_run=True)["changes"]
+    assert client.apply(wanted, based_on=version)["changes"]
+    assert client.plan()["plan"] == wanted
+    assert {area["pool"] for area in client.usage()["usage"]} >= {"pods", "printers"}
+    assert {group["group"] for group in client.groups()["groups"]} == {"web", "mail"}
+
+    assert client.allocate("pod", pool="pods").interface == "10.40.0.4/16"
+    assert client.allocate("net", pool="pods", block=28).class_ == "block"
+    for pool in "public", "printers":
+        try:
+            client.allocate("pod", pool=pool, timeout=1)
+        except (RequestError, NoSpaceError):
+            continue
+        raise AssertionError(pool)
+    client.release("pod")
+    client.release("net")
+    client.apply({})
+
+
+def take_over(client: Client) -> None:
+    assert client.import_obstacles()["has_others"] is False
+    nas = {"machine": "nas", "mac": "02:00:5e:10:00:03", "description": "in the cellar"}
+    scanner = {"id": "scanner", "address": "10.32.0.40/16", "labels": {"description": "second floor"}}
+    client.import_batch(machines=[nas], claims=[scanner])
+    (lease,) = client.lookup("scanner")
+    assert lease.description == "second floor"
+    client.keep_batch(leases=[{"address": "10.32.0.40", "lease": lease.lease}])
+
+    assert [host["state"] for host in client.hosts()["hosts"]] == ["up"]
+    assert [hit["id"] for hit in client.find("FLOOR")["leases"]] == ["scanner"]
+    assert sum(cell.get("leased", 0) for cell in client.address_map("10.32.0.0/24")["cells"]) == 1
+
+    client.undo_batch(leases=[{"id": "scanner", "lease": lease.lease}], machines=["nas"])
+    assert client.leases() == client.machines()["machines"] == []
+
+
+async def use_many() -> None:
+    async with AsyncClient() as client:
+        leases = await asyncio.gather(*(client.allocate(f"c{number}") for number in range(20)))
+        assert len({lease.address for lease in leases}) == 20
+        assert len(await client.leases(cluster=True)) == 20
+        await asyncio.gather(*(client.release(f"c{number}") for number in range(20)))
+
+
+if __name__ == "__main__":
+    with Client() as client:
+        use(client)
+        plan(client)
+        take_over(client)
+    asyncio.run(use_many())
