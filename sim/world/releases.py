@@ -51,6 +51,9 @@ migration also changes stored data, `upgrade` in sim/faults/processes.py must ch
 FORMER_NAMES = {"boot_id": "machine"}
 """What fields were called in release 0.2."""
 
+ADDED_FIELDS: dict[str, dict[str, Any]] = {"ChangesReport": {"unheard": []}}
+"""Fields without a default that earlier releases lack, by class, and the values that stand in for them."""
+
 FORMER_MODULES = {"core.wire.codec": "codec", "model.plan": "plan", "node.store.schema": "store.schema"}
 """Where modules were in release 0.2."""
 
@@ -249,11 +252,12 @@ class _Translator:
         theirs = _names(target)
         known = {name: to for name in _names(kind) for to in (FORMER_NAMES.get(name, name), name) if to in theirs}
         whole = len(known) == len(_names(kind))
+        added = {name: value for name, value in ADDED_FIELDS.get(kind.__name__, {}).items() if name in theirs}
 
         def translate(value: Any) -> Any:
             if not whole and kind(**{name: getattr(value, name) for name in known}) != value:
                 raise NotKnownError(f"{self._package} does not know all of this: {value}")
-            return target(**{to: self(getattr(value, name)) for name, to in known.items()})
+            return target(**(added | {to: self(getattr(value, name)) for name, to in known.items()}))
 
         return translate
 

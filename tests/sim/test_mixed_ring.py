@@ -195,6 +195,15 @@ def test_documents_of_the_address_plan_have_exactly_the_fields_of_release_0_2() 
     assert fields(NewerPool) != fields(Pool)
 
 
+def test_a_host_of_the_release_applies_a_plan(archive: str) -> None:
+    world = mixed_world(archive, "rt")
+
+    world.ask("h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
+    world.run_for(5_000)
+
+    assert [[*host.peer.shared.plan.pool] for host in world.hosts.values()] == [["pods"]] * 2
+
+
 def test_release_0_2_waits_as_long_for_routes_although_its_default_is_shorter() -> None:
     world = mixed_world(ARCHIVES["0.2"], "rt")
     world.ask("h2", Apply(Plan({"edge": Pool("10.60.0.0/24", unique_by="routes")})))
