@@ -13,6 +13,8 @@ import sys
 from release import HERE, RELEASES, SOURCE
 
 PATHS = ("ringipam", "docs/integrating.md", "docs/examples", "pyproject.toml")
+SIMULATOR = ("ringipam_sim", "sim")
+"""Part of a release since 0.4."""
 
 
 def git(*arguments: str) -> bytes:
@@ -21,7 +23,8 @@ def git(*arguments: str) -> bytes:
 
 def archive(commit: str) -> bytes:
     """The source of a release as a tar file, which names the commit."""
-    return git("archive", commit, *PATHS)
+    has_simulator = git("ls-tree", commit, "ringipam_sim")
+    return git("archive", commit, *PATHS, *(SIMULATOR if has_simulator else ()))
 
 
 def main(commit: str) -> None:

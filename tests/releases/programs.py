@@ -53,9 +53,18 @@ class Users:
         self.run("sh", "-x", "commands.sh")
         self.run(sys.executable, "clients.py")
         self.run(sys.executable, "plain_http.py")
+        self._run_if_present("typed.py")
 
     def embed(self) -> None:
         self.run(sys.executable, "embedded.py", str(self.directory))
+
+    def simulate(self) -> None:
+        self._run_if_present("simulated.py")
+
+    def _run_if_present(self, program: str) -> None:
+        """Releases before 0.4 have no types and no simulator."""
+        if (self.directory / program).exists():
+            self.run(sys.executable, program)
 
     def run_container(self) -> None:
         """Run the runtime of docs/integrating.md. Needs root."""
@@ -75,6 +84,7 @@ def main(commit: str) -> None:
             if os.geteuid() == 0:
                 users.run_container()
         users.embed()
+        users.simulate()
 
 
 if __name__ == "__main__":

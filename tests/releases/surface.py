@@ -281,6 +281,21 @@ async def _in_use(directory: Path) -> dict[str, Surface]:
     return found
 
 
+def simulator() -> Surface:
+    """Everything in `ringipam_sim.__all__`. Releases before 0.4 lack that package, and would import today's."""
+    import ringipam
+
+    if not (Path(ringipam.__file__).parents[1] / "ringipam_sim").is_dir():
+        return {}
+    import ringipam_sim
+
+    cluster = ringipam_sim.Cluster(hosts=1)
+    members = {"Cluster": _members(cluster), "Host": _members(cluster["host1"])}
+    found = {f"ringipam_sim.{name}": members.get(name, {}) for name in ringipam_sim.__all__}
+    found["ringipam_sim.Cluster"] |= _parameters(ringipam_sim.Cluster)  # programs create only this class
+    return found
+
+
 def _members(example: object) -> Surface:
     found: Surface = {}
     for name in object.__dir__(example):  # a lease hides some of its members from `dir`
@@ -360,7 +375,7 @@ def main(pages: Sequence[str]) -> None:
     names = [key[1:-2] for key in python_names() if key.endswith("=)")]
     logging.disable()
     quiet = ("--routes", "off") if " --routes" in known["ringipam launch"] else ()
-    print(json.dumps({**known, **settings(names), **http(*quiet), **python(), **documented(pages)}))
+    print(json.dumps({**known, **settings(names), **http(*quiet), **python(), **simulator(), **documented(pages)}))
 
 
 def python_names() -> Surface:

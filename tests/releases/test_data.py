@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from release import COMPATIBLE, Release
+from support.releases import with_features
 from write_data import Host, ask, running, schema, until
 
 TODAY = (sys.executable, "-m", "ringipam")
@@ -45,6 +46,15 @@ def check(found: Any, expected: Any, *, new: str = "") -> None:
         assert {key: one.get(key) for key in before if key != new} == {key: before[key] for key in before if key != new}
 
 
+def known_part(found: Any, expected: Any) -> Any:
+    """Return an answer without the fields that `expected` lacks, at any depth."""
+    if isinstance(found, dict) and isinstance(expected, dict):
+        return {key: known_part(value, expected[key]) for key, value in found.items() if key in expected}
+    if isinstance(found, list) and isinstance(expected, list) and len(found) == len(expected):
+        return list(map(known_part, found, expected))
+    return found
+
+
 def compare(hosts: Sequence[Host], release: Release, *, kept_for_devices: bool = False) -> None:
     """Check that the hosts have every lease, the whole plan and the same ring.
 
@@ -60,9 +70,11 @@ def compare(hosts: Sequence[Host], release: Release, *, kept_for_devices: bool =
         check(ask(host.socket, "/v1/peers")["peers"], ring["peers"], new="address")
         assert host.json("export")["plan"] == expected["plan"]
         assert ask(host.socket, "/v1/conflicts")["conflicts"] == ring["conflicts"] == []
+        for target, answer in expected.get("views", {}).items():
+            assert known_part(ask(host.socket, target), answer) == answer, target
 
 
-@pytest.mark.parametrize("commit", COMPATIBLE)
+@pytest.mark.parametrize("commit", with_features(COMPATIBLE))
 def test_the_data_of_a_release_serves_today_and_then_that_release_again(tmp_path: Path, commit: str) -> None:
     release = Release(commit, tmp_path)
     hosts = hosts_of(release, TODAY)

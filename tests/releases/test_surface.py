@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import surface
 from release import RELEASES, Release
+from support.releases import with_features
 from surface import CONFIGURATION, DOCKER, Surface, broken_promises
 
 CORRECTED = {
@@ -50,7 +51,7 @@ def is_corrected(release: str, line: str) -> bool:
 
 
 @pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "setup", "page")
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", with_features(RELEASES))
 def test_programs_written_for_a_release_find_all_that_they_use(surfaces: dict[str, Surface], release: str) -> None:
     broken = broken_promises(release, surfaces[release], surfaces["today"])
 
@@ -97,6 +98,15 @@ def test_what_is_lost_breaks_a_promise_that_the_report_names(surfaces: dict[str,
 
     expected = f"promise: programs written for 65d34e1 go on working: `{''.join(part)}` is gone"
     assert expected in broken_promises("65d34e1", surfaces["65d34e1"], less)
+
+
+def test_the_simulator_is_promised_since_release_0_4(surfaces: dict[str, Surface]) -> None:
+    less = deepcopy(surfaces["today"])
+    del less["ringipam_sim.Cluster"][".heal"]
+
+    expected = "promise: programs written for aa07e0e go on working: `ringipam_sim.Cluster.heal` is gone"
+    assert expected in broken_promises("aa07e0e", surfaces["aa07e0e"], less)
+    assert "ringipam_sim.Cluster" not in surfaces["6d3012d"]
 
 
 @pytest.mark.parametrize(

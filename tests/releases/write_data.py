@@ -349,8 +349,17 @@ def _lease_all_classes(host: Host, other: str) -> None:
     docker_block(host, v6=False)
 
 
-def write_65d34e1(release: Release, directory: Path, more: Callable[[Host], None] = lambda _: None) -> View:
-    """Three hosts with one ring for both families, and a plan. Each host also does `more`."""
+def write_65d34e1(
+    release: Release,
+    directory: Path,
+    more: Callable[[Host], None] = lambda _: None,
+    finish: Callable[[Sequence[Host]], None] = lambda _: None,
+    views: Sequence[str] = (),
+) -> View:
+    """Three hosts with one ring for both families, and a plan.
+
+    For later releases, each host also does `more`, and then all do `finish`. The answers to `views` are recorded.
+    """
     excluded = ("10.32.0.3", "10.32.0.6", "fd00:32::3", "fd00:32::6")
     options = ("--iprange", "10.32.0.0/20", "--iprange", "fd00:32::/64", "--exclude", *excluded, "--routes", "off")
     tags = ("core", "edge", "core")
@@ -372,6 +381,7 @@ def write_65d34e1(release: Release, directory: Path, more: Callable[[Host], None
         hosts[0].cli("claim", "excluded", "10.32.0.3/20")
         user = hosts[0].cli("lookup", "--user", "h1-user").split()[0].partition("/")[0]
         hosts[2].cli("machine", "attach", "h2-machine", user)
+        finish(hosts)
         settle(hosts, "")
         for host in hosts:
             for address in host.cli("lookup", f"{host.name}-c1").split():
@@ -382,6 +392,7 @@ def write_65d34e1(release: Release, directory: Path, more: Callable[[Host], None
                 "rings": [seen_by(host)],
                 "plan": host.json("export")["plan"],
                 "machines": host.json("machine", "list")["machines"],
+                **({"views": {target: ask(host.socket, target) for target in views}} if views else {}),
             }
             for host in hosts
         }
@@ -403,9 +414,101 @@ def write_6d3012d(release: Release, directory: Path) -> View:
     return write_65d34e1(release, directory, _add_notes)
 
 
+# ── aa07e0e ──────────────────────────────────────────────────────────────────────────────────────
+
+TABLES = """
+[pool.acme]
+cidr = "10.40.0.0/24"
+
+[pool.servers]
+cidr = "10.40.1.0/24"
+
+[pool.team]
+cidr = "10.40.2.0/24"
+
+[tenant.acme]
+pools = ["acme"]
+
+[keep.databases]
+pods = ["db/pg-*"]
+for = "365d"
+
+[namespaces.team]
+match = ["team-*"]
+pools = ["team"]
+"""
+DRAINING, RETIRED, RESTORED = "10.48.0.0/24", "10.49.0.0/24", "10.50.0.0/24"
+VIEWS = (
+    *("/v1/tokens", "/v1/names", "/v1/kept"),
+    *(f"/v1/ranges/left?range={whole}" for whole in (DRAINING, RETIRED, RESTORED)),
+)
+"""Their answers must not depend on the date. So no token expires, and no kept address is idle."""
+
+
+def _add_tokens(host: Host) -> None:
+    host.cli("token", "add", "operator", "--role", "admin")
+    host.cli("token", "add", "deploy", "--role", "allocate", "--tenant", "acme")
+    host.cli("token", "revoke", host.json("token", "add", "lost", "--role", "read")["id"])
+
+
+def _add_names(hosts: Sequence[Host]) -> None:
+    """Lease names of one set on all hosts, and remove another set."""
+    hosts[0].cli("names", "add", "web", "web-[0-9]{3}", "--pool", "servers")
+    hosts[0].cli("names", "add", "gone", "gone-[a-f]{2}", "--pool", "team")
+    hosts[0].cli("names", "remove", "gone")
+    for host in hosts:
+        until(f"{host.name} has the set", lambda host=host: _states_of_sets(host) == ["active"])  # type: ignore[misc]
+    hosts[1].cli("names", "claim", "web-042", "user:db")
+    for host in hosts:
+        host.cli("names", "lease", "web", f"{host.name}-named")
+
+
+def _states_of_sets(host: Host) -> list[str]:
+    return [names["state"] for names in host.json("names", "list")["sets"]]
+
+
+def _keep_pods(hosts: Sequence[Host]) -> None:
+    """Lease an address for a pod on each host, with the labels that CNI gives. The last address is given up."""
+    for host in hosts:
+        pod = {"namespace": "db", "pod": f"pg-{host.name}", "network": "ringipam", "interface": "eth0", "set": "0"}
+        labels = {f"ringipam.{key}": value for key, value in pod.items()}
+        wanted = {"id": f"{host.name}-sandbox", "subnets": ["10.32.0.0/20"], "labels": labels}
+        ask(host.socket, "/v1/leases/all", wanted)
+    until("the addresses are kept", lambda: len(hosts[0].json("kept", "list")["kept"]) == len(hosts))
+    hosts[0].cli("kept", "forget", "db/pg-h3")
+
+
+def _close_ranges(host: Host) -> None:
+    """Add a range for each state. The draining range still has a lease."""
+    for whole in (DRAINING, RETIRED, RESTORED):
+        host.cli("range", "add", whole, "--yes")
+    host.cli("allocate", "left", "--subnet", DRAINING)
+    for whole in (DRAINING, RETIRED, RESTORED):
+        host.cli("range", "drain", whole)
+    host.cli("range", "retire", RETIRED)
+    host.cli("range", "restore", RESTORED, "--yes")
+
+
+def write_aa07e0e(release: Release, directory: Path) -> View:
+    """The data of release 0.3, with tenants, tokens, leased names, kept addresses and ranges that are closed."""
+
+    def finish(hosts: Sequence[Host]) -> None:
+        tables = directory / "tables.toml"
+        tables.write_text(TABLES)
+        hosts[0].cli("range", "add", "10.40.0.0/22", "--yes")  # Docker's blocks can lie anywhere in the first range
+        hosts[0].cli("apply", str(tables), "--merge", "--yes")
+        until("all hosts have the tables", lambda: all("keep" in host.json("export")["plan"] for host in hosts))
+        _add_tokens(hosts[0])
+        _add_names(hosts)
+        _keep_pods(hosts)
+        _close_ranges(hosts[0])
+
+    return write_65d34e1(release, directory, _add_notes, finish, VIEWS)
+
+
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────
 
-WRITERS = {"a8de303": write_a8de303, "65d34e1": write_65d34e1, "6d3012d": write_6d3012d, "aa07e0e": write_6d3012d}
+WRITERS = {"a8de303": write_a8de303, "65d34e1": write_65d34e1, "6d3012d": write_6d3012d, "aa07e0e": write_aa07e0e}
 
 
 def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -68,7 +68,7 @@ def test_a_member_that_has_a_later_version_or_further_documents_is_named() -> No
     assert collect(world, "h1") == Unconfirmed(different=("h3",))
 
 
-def test_a_host_of_the_previous_release_never_confirms_and_keeps_its_links() -> None:
+def test_a_host_of_release_0_3_never_confirms_and_keeps_its_links() -> None:
     world = acting(with_old_host(), "h1", "h2")
     greetings: list[object] = []
     world.network.on_send = lambda *sent: greetings.extend(one for one in sent if type(one).__name__ == "Hello")

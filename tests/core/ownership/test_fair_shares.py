@@ -73,13 +73,13 @@ def test_it_starts_its_containers_while_it_is_cut_off() -> None:
     allocate(world, name, 300)
 
 
-def test_a_donor_of_the_last_release_gives_a_share() -> None:
+def test_a_donor_of_release_0_3_gives_a_share() -> None:
     world = founded("10.32.0.0/12", released=released(ARCHIVES["0.3"]))
 
     assert sizes(world, join(world)) == [4_096]
 
 
-def test_a_host_that_got_little_from_the_last_release_asks_after_its_upgrade() -> None:
+def test_a_host_that_got_little_from_release_0_3_asks_after_its_upgrade() -> None:
     world = founded("10.32.0.0/12")
     name = join(world, core=released(ARCHIVES["0.3"]))
     assert sizes(world, name) == [16]

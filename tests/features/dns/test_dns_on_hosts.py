@@ -170,7 +170,7 @@ def test_containers_of_podman_and_pods_find_each_other(site: Site) -> None:
     until("the name is gone", lambda: "NXDOMAIN" in dig(h1.run, f"back.{DOMAIN}"))
 
 
-def test_a_host_of_the_previous_release_loses_no_link_and_is_named(site: Site, tmp_path: Path) -> None:
+def test_a_host_of_release_0_3_loses_no_link_and_is_named(site: Site, tmp_path: Path) -> None:
     h1, h2 = site.machines
     program, command = Release("6d3012d", tmp_path).program, h2.command
     h2.command = lambda *options: [*h2.inside, *program, *command(*options)[command().index("launch") :]]

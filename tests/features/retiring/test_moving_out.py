@@ -176,7 +176,7 @@ def test_a_bridge_keeps_its_gateway_while_it_has_containers_and_a_retired_family
         until("h1 has no rules for IPv6", lambda: not shows(h1, "fd32:") and "RINGIPAM" not in h1.run("ip6tables-save"))
 
 
-def test_a_member_of_the_previous_release_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_member_of_release_0_3_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = Release("6d3012d", tmp_path).program
     with powered(tmp_path, 2, OLD) as site:
         new, old = site.machines

@@ -237,7 +237,7 @@ def test_a_build_without_the_feature_refuses_the_flag(tmp_path):
     assert f"{SHARED} needs the feature tenants" in refusal
 
 
-def test_the_previous_release_refuses_the_flag(tmp_path):
+def test_release_0_3_refuses_the_flag(tmp_path):
     (tmp_path / "ringipam.toml").write_text("http-shared-tokens = true")
     program = Release("6d3012d", tmp_path).program
     for words in (SHARED,), ("--config", str(tmp_path / "ringipam.toml")):

@@ -309,7 +309,7 @@ def test_a_machine_from_another_ring_keeps_its_offer_when_it_is_added_and_the_se
     assert servers.offers["h4"] == {address: MAC}
 
 
-def test_a_mark_that_outlived_a_return_to_the_last_release_holds_back_no_offer() -> None:
+def test_a_mark_that_outlived_a_return_to_release_0_2_holds_back_no_offer() -> None:
     """Release 0.2 keeps the marks in `meta`, also when their addresses are released or get another owner."""
     servers = begin(1)
     world, address, released = servers.world, SPAN.start + 3, SPAN.start + 4

@@ -364,7 +364,7 @@ def test_a_retired_range_gives_nothing_to_anybody_until_it_is_restored() -> None
     assert routed(world, "h1")
 
 
-def test_a_host_of_the_previous_release_goes_on_issuing_and_keeps_the_range_from_being_retired() -> None:
+def test_a_host_of_release_0_3_goes_on_issuing_and_keeps_the_range_from_being_retired() -> None:
     world = two_ranges(with_old_host())
 
     assert perform(world, "h2", DrainRange(OLD))["reason"] == "an earlier release runs on h3 (upgrade it)"

@@ -87,6 +87,35 @@ def take_over(client: Client) -> None:
     assert client.leases() == client.machines()["machines"] == []
 
 
+def share(client: Client) -> None:
+    client.apply({"pool": {"acme": {"cidr": "10.43.2.0/24"}}, "tenant": {"acme": {"pools": ["acme"]}}})
+    token = client.add_token("deploy", "allocate", tenant="acme", expires_in=3600)
+    assert token["id"] in token["token"]
+    assert [(found["name"], found["expired"]) for found in client.tokens()["tokens"]] == [("deploy", False)]
+    assert client.revoke_token(token["id"])["id"] == token["id"]
+    assert "add_token" in {line["operation"] for line in client.audit(since=3600)["lines"]}
+
+    assert client.add_names("db", "db-[0-9]{2}", "acme")["names"] == 99
+    assert client.lease_name("db", "first")["name"] == "db-01"
+    assert client.claim_name("db-42", "second")["lease"]["address"] == "10.43.2.42"
+    assert [found["name"] for found in client.leased_names("db")["names"]] == ["db-01", "db-42"]
+    client.release("first")
+    client.release("second")
+    assert client.remove_names("db")["set"] == "db"
+    assert client.kept()["kept"] == client.dns_names()["records"] == []
+    client.apply({})
+
+
+def move_out(client: Client) -> None:
+    client.add_range("10.49.0.0/24")
+    lease = client.allocate("old", "10.49.0.0/24")
+    assert client.drain_range("10.49.0.0/24")["state"] == "draining"
+    assert [left["id"] for left in client.left_in_range("10.49.0.0/24")["leases"]] == ["old"]
+    client.release(lease)
+    assert client.retire_range("10.49.0.0/24")["state"] == "retired"
+    assert client.restore_range("10.49.0.0/24")["state"] == "in use"
+
+
 async def use_many() -> None:
     async with AsyncClient() as client:
         leases = await asyncio.gather(*(client.allocate(f"c{number}") for number in range(20)))
@@ -100,4 +129,6 @@ if __name__ == "__main__":
         use(client)
         plan(client)
         take_over(client)
+        share(client)
+        move_out(client)
     asyncio.run(use_many())

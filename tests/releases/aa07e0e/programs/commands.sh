@@ -91,6 +91,39 @@ ringipam apply empty.toml --yes
 ringipam hand-back networks --network web=10.32.0.0/24
 fails 1 ringipam open
 
+ringipam apply plan.toml --yes
+ringipam token add deploy --role allocate --tenant acme --expires 90d >acme.token
+test -s acme.token
+token=$(ringipam token list | awk '$2 == "deploy" && $4 == "acme" { print $1 }')
+ringipam token revoke "$token"
+ringipam audit --since 1h | grep -q revoke_token
+ringipam audit --json | grep -q '"operation"'
+ringipam names add web 'web-[0-9]{2}' --pool team
+is 'web-01 10.43.1.1/24' ringipam names lease web user:db7
+is 'web-42 10.43.1.42/24' ringipam names claim web-42 db8
+fails 1 ringipam names claim web-42 db9
+ringipam names list | grep -q 'web-42.*db8'
+fails 1 ringipam names remove web
+ringipam release user:db7
+ringipam release db8
+ringipam names remove web
+is 'no addresses are kept' ringipam kept list
+fails 1 ringipam kept forget db/pg-0
+ringipam apply empty.toml --yes
+
+ringipam claim old 10.48.0.9/16
+ringipam range drain 10.48.0.0/16
+ringipam range list 10.48.0.0/16 | grep -q '10.48.0.9/16.*old'
+fails 1 ringipam range retire 10.48.0.0/16
+ringipam release old
+ringipam range retire 10.48.0.0/16
+fails 1 ringipam claim old 10.48.0.9/16
+ringipam range restore 10.48.0.0/16 --yes
+
+printf '| Name | IP address |\n|---|---|\n| camera1 | 10.47.0.40/24 |\n' >office.md
+ringipam import office.md --dry-run --json | grep -q 10.47.0.0/24
+fails 1 ringipam dns list
+
 fails 1 ringipam leave --yes
 fails 1 ringipam rejoin --yes
 ringipam unit | grep -q ExecStart

@@ -1,5 +1,6 @@
-"""Runs a node inside this program."""
+"""Runs nodes inside this program, under trio and under asyncio."""
 
+import asyncio
 import sys
 from pathlib import Path
 
@@ -37,5 +38,18 @@ async def main(directory: Path) -> None:
     raise AssertionError("a closed node allocates")
 
 
+async def under_asyncio(directory: Path) -> None:
+    first = Config("10.32.0.0/24", name="host1", listen="127.0.0.1:0", data_dir=directory / "first", init="alone")
+    async with open_node(first) as host1:
+        leases = await asyncio.gather(*(host1.allocate(f"c{number}") for number in range(5)))
+        second = Config(name="host2", listen="127.0.0.1:0", data_dir=directory / "second", peers=[host1.listening])
+        async with open_node(second) as host2, asyncio.timeout(60):
+            other = await host2.allocate("other")
+            assert other.host == "host2"
+            assert len({lease.address for lease in [*leases, other]}) == 6
+            assert await host2.release(other) == [other]
+
+
 if __name__ == "__main__":
     trio.run(main, Path(sys.argv[1]))
+    asyncio.run(under_asyncio(Path(sys.argv[1])))

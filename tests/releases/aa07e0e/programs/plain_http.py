@@ -70,6 +70,30 @@ assert curl("GET", "/v1/hosts")[1]["hosts"][0]["host"] == "host1"
 assert curl("GET", "/v1/events?after=0")[1]["events"][0]["text"]
 assert curl("GET", "/v1/page")[1]["url"] is None
 
+tables = {"tenant": {"acme": {"pools": ["a"]}}, "keep": {"db": {"pods": ["db/pg-*"], "for": "1h"}}}
+assert curl("PUT", "/v1/plan", {"plan": {"pool": {"a": {"cidr": "10.45.0.0/24"}}, **tables}})[0] == 200
+status, token = curl("POST", "/v1/tokens", {"name": "ci", "role": "read", "tenant": "acme", "expires_in_s": 60})
+assert (status, token["tenant"]) == (200, "acme")
+assert [found["id"] for found in curl("GET", "/v1/tokens")[1]["tokens"]] == [token["id"]]
+assert curl("DELETE", f"/v1/tokens/{token['id']}") == (200, {"id": token["id"]})
+assert curl("GET", "/v1/audit?since_s=3600")[1]["lines"][0]["origin"].startswith("uid:")
+assert curl("PUT", "/v1/names/app", {"pattern": "app-[0-9]{2}", "pool": "a"})[1]["state"] == "active"
+assert curl("POST", "/v1/names/app/leases", {"id": "n1"})[1]["name"] == "app-01"
+assert curl("POST", "/v1/names", {"name": "app-42", "id": "n2"})[1]["lease"]["address"] == "10.45.0.42"
+assert curl("GET", "/v1/names?set=app&own=true")[1]["sets"][0]["held"] == 2
+assert curl("DELETE", "/v1/leases/n1")[0] == curl("DELETE", "/v1/leases/n2")[0] == 200
+assert curl("DELETE", "/v1/names/app")[0] == 200
+assert curl("GET", "/v1/kept") == (200, {"kept": []})
+assert curl("DELETE", "/v1/kept?service=db/pg-0")[0] == 404
+assert curl("GET", "/v1/dns?text=web")[1]["domain"] is None
+assert curl("PUT", "/v1/plan", {"plan": {}})[0] == 200
+
+old = {"range": "10.48.0.0/16"}
+assert curl("POST", "/v1/ranges/drain", old)[1]["state"] == "draining"
+assert curl("GET", "/v1/ranges/left?range=10.48.0.0/16")[1]["leases"] == []
+assert curl("POST", "/v1/ranges/retire", old)[1]["state"] == "retired"
+assert curl("POST", "/v1/ranges/restore", old)[1]["state"] == "in use"
+
 # Weave's paths
 status, address = curl("POST", "/ip/w1")
 assert (status, address.endswith("/16")) == (200, True)

@@ -1,0 +1,14 @@
+"""Leaves a test of a release out if today's code lacks a feature which that release has added."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import pytest
+
+ADDED = {"aa07e0e": ("podman", "dns", "pods", "nodes", "retiring", "tenants", "names")}
+
+
+def with_features(commits: Iterable[str]) -> list[object]:
+    """The commits as parameters of a test, each marked with the features that it has added."""
+    return [pytest.param(commit, marks=pytest.mark.feature(*ADDED.get(commit, ()))) for commit in commits]
