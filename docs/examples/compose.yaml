@@ -14,3 +14,8 @@ networks:
   default:
     ipam:
       driver: ringipam
+      # Compose 2.40 drops `options`. To choose the subnet, name it here, and cover it with a pool:
+      # config: [{subnet: 10.32.200.0/24}]
+    # Or make the network with `docker network create`, and write this in place of `ipam`:
+    # name: web
+    # external: true
