@@ -439,6 +439,26 @@ class RevokedDict(TypedDict):
     id: str
 
 
+class RouteDict(TypedDict):
+    prefix: str
+    host: str
+    """The host that has these addresses."""
+    via: str
+    """The address of that host; empty if there is none."""
+    device: str
+    problem: str
+    """Why the route is missing; empty if it is installed."""
+
+
+class RoutesDict(TypedDict):
+    mode: str
+    routes: list[RouteDict]
+    problems: list[str]
+    """What the daemon cannot change on its host, and what to do."""
+    unrouted: list[str]
+    """The parts of the ranges in which no containers are behind a host."""
+
+
 class SharedTokenDict(TypedDict):
     id: str
     """Public, and part of the token."""

@@ -268,6 +268,9 @@ class AsyncMethods:
 
         :param id: The id of the token."""
 
+    async def routes(self) -> results.RoutesDict:
+        """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""
+
     async def tokens(self) -> results.SharedTokensDict:
         """List the shared tokens, without their secrets."""
 
@@ -619,6 +622,9 @@ class BlockingMethods:
         revoked all the same, but these hosts may accept it until they hear of that. The call can be repeated.
 
         :param id: The id of the token."""
+
+    def routes(self) -> results.RoutesDict:
+        """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""
 
     def tokens(self) -> results.SharedTokensDict:
         """List the shared tokens, without their secrets."""

@@ -6,19 +6,18 @@ namespace of the thread that calls, and needs the right to open packet sockets (
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import fcntl
 import socket
 import struct
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 import trio
 
+from ringipam.kernel.bpf import receive_only
 from ringipam.kernel.links import ETHERNET, index_of, link_name
 from ringipam.kernel.netlink import WithSocket, ignoring, pack_address, read_address
 from ringipam.kernel.pings import with_checksum
@@ -42,9 +41,7 @@ ADVERTISED_END = 20
 """The offset of the last 32 bits of the address in an advertisement."""
 QUEUED_MAX = 1_000
 """More packets than a socket holds."""
-FILTERED_MAX = 200
-"""The kernel limits the length of a filter. With more addresses, this process filters."""
-ICMP6_FILTER, SO_ATTACH_FILTER, SIOCGIFHWADDR = 1, 26, 0x8927
+ICMP6_FILTER, SIOCGIFHWADDR = 1, 0x8927
 
 
 def may_announce() -> bool:
@@ -152,9 +149,9 @@ class Listener:
         """Replace the addresses to listen for, each as `(device, address)`."""
         self._watched = frozenset(addresses)
         fours, sixes = ({at for _, at in addresses if family_of(at) == family} for family in (4, 6))
-        _receive_only(self._arp, ARP_SENDER, fours)
+        receive_only(self._arp, ARP_SENDER, fours)
         if self._icmp is not None:
-            _receive_only(self._icmp, ADVERTISED_END, sixes)
+            receive_only(self._icmp, ADVERTISED_END, sixes)
 
     async def run(self) -> None:
         """Report claims until cancelled."""
@@ -204,15 +201,3 @@ def _open_icmp() -> socket.socket | None:
         opened.setsockopt(socket.IPPROTO_ICMPV6, ICMP6_FILTER, blocked.to_bytes(32, "little"))
         return opened
     return None
-
-
-def _receive_only(wanted: socket.socket, offset: int, addresses: Collection[int]) -> None:
-    """Make the kernel drop packets that do not have the last 32 bits of one of the addresses at `offset`."""
-    instruction = partial(struct.pack, "=HBBI")
-    accept = program = instruction(0x06, 0, 0, 0xFFFF)
-    if len(addresses) <= FILTERED_MAX:
-        load, drop = instruction(0x20, 0, 0, offset), instruction(0x06, 0, 0, 0)
-        tests = (instruction(0x15, 0, 1, address & 0xFFFFFFFF) + accept for address in addresses)  # if they are equal
-        program = load + b"".join(tests) + drop
-    code = ctypes.create_string_buffer(program, len(program))
-    wanted.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", len(program) // 8, ctypes.addressof(code)))

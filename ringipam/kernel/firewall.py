@@ -2,10 +2,11 @@
 
 Between hosts: Docker drops packets that other hosts forward to its containers. Docker and CNI plugins also replace the
 source address of packets that leave a host. So we call a chain before their rules, but behind those of policy engines,
-which keep containers apart on purpose.
+which keep containers apart on purpose. Our chain begins by calling the one in which Docker closes its `--internal`
+networks.
 
 To and from the outside: Docker and ufw set the policy of FORWARD to DROP. Then we call a second chain at the end of
-FORWARD, for the containers of `cni install`. It overrides the policy, and no rule.
+FORWARD, for the containers of `cni install` and `podman create`. It overrides the policy, and no rule.
 
 Some programs move their rules back to the first or last place. We never take these places from them: a call stays where
 it is while only rules that cannot drop a packet are in its way.
@@ -22,6 +23,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import takewhile
 
+from ringipam.kernel.opening import Opening
 from ringipam.model.address import Cidr
 
 PREFIX = "RINGIPAM-"
@@ -35,12 +37,16 @@ ROUTED = "veth+"
 """The plugin `ptp` connects containers without a bridge, by interfaces with such names. `+` stands for any end."""
 INSTALLED = ROUTED, "ringipam0"
 """The interfaces of the networks of `cni install`."""
+CONNECTED = *INSTALLED, "podman+"
+"""Those, and the bridges of `podman create`. Podman's other networks have no addresses of the cluster."""
 NEIGHBOURS = ROUTED, "docker0", "podman+", "cni-podman+", "nerdctl+"
 """Interfaces of other networks of containers. Only the policy may keep their unpublished ports closed."""
 ENGINE = re.compile(r" -[jg] (KUBE-|cali-|CILIUM|WEAVE|ANTREA|AZURE-NPM|OVN-|NFQUEUE)| -[io] weave ")
 """A rule of a policy engine. Weave drops by a rule of its own behind the call of its chain."""
 HARMLESS = re.compile(rf" -j (ACCEPT$|MARK |{PREFIX})")
 DOCKER_CALL, DOCKER_BRIDGE = re.compile(r" -j DOCKER(-FORWARD)?$"), re.compile(r"FORWARD -o (\S+) -j DOCKER")
+SEPARATIONS = "DOCKER-ISOLATION-STAGE-1", "DOCKER-INTERNAL"
+"""The chain that closes Docker's internal networks, in earlier and in later releases."""
 WAIT = "--wait=5"
 """How many seconds another program may hold the lock of iptables."""
 
@@ -50,43 +56,38 @@ Written = dict[tuple[str, str], Chains]
 """Program and table → our chains there."""
 
 
-def admit(
-    port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Sequence[str], written: Written | None = None
-) -> int:
-    """Accept packets between `ranges` and `hosts` on `devices`, and override a policy of DROP. Between `ranges`, also
-    keep the source address. Without `devices`, only the policy is overridden.
+def admit(opening: Opening, written: Written | None = None) -> int:
+    """Add the rules that are missing. Returns the number of its transactions. Raises OSError.
 
     `written` remembers our chains from call to call, so that nothing is changed without need. Does nothing for a family
-    without the program `iptables`, as nobody has made such rules there. Returns the number of its transactions.
-    Raises OSError.
+    without the program `iptables`, as nobody has made such rules there.
     """
     written = {} if written is None else written
-    first, last = _called(port)
+    first, last = _called(opening.port)
     transactions = 0
-    for program, inside, known in _families(ranges, hosts):
+    for program, wanted in _families(opening):
         for table in HOOKS:
-            if table != "filter" and not devices and written.get((program, table)) == {}:
+            if table != "filter" and not wanted.devices and written.get((program, table)) == {}:
                 continue
             listed = _Table(program, table)
             chains: Chains = {}
-            if devices and (table != "raw" or listed.rules):
-                chains |= _between_hosts(first, table, inside, known, devices)
+            if wanted.devices and (table != "raw" or listed.rules):
+                chains |= _between_hosts(first, table, wanted, listed.separations)
             if table == "filter" and listed.drops:
-                chains |= _past_the_policy(last, inside, listed.docker_bridges())
+                chains |= _past_the_policy(last, wanted.ranges, listed.docker_bridges())
             transactions += listed.keep(chains, first, last, is_written=written.pop((program, table), {}) == chains)
             written[program, table] = chains
     return transactions
 
 
-def change_hosts(
-    port: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Sequence[str], written: Written
-) -> int:
-    """Like `admit`, if only `hosts` differ from the last call and nobody else has changed a rule. It lists no rules."""
-    first, transactions = f"{PREFIX}{port}", 0
-    for program, inside, known in _families(ranges, hosts):
+def change_hosts(opening: Opening, written: Written) -> int:
+    """Like `admit`, if only the hosts differ from the last call and nobody else has changed a rule. It lists none."""
+    first, transactions = f"{PREFIX}{opening.port}", 0
+    for program, wanted in _families(opening):
         for table in HOOKS:
             old = written.get((program, table), {})
-            if first in old and old != old | (new := _between_hosts(first, table, inside, known, devices)):
+            separations = [chain for chain in SEPARATIONS if f"-j {chain}" in old.get(first, ())]
+            if first in old and old != old | (new := _between_hosts(first, table, wanted, separations)):
                 del written[program, table]
                 _restore(program, table, _definitions(new))
                 written[program, table] = old | new
@@ -94,12 +95,12 @@ def change_hosts(
     return transactions
 
 
-def _families(ranges: Sequence[Cidr], hosts: Sequence[Cidr]) -> Iterator[tuple[str, list[Cidr], list[Cidr]]]:
-    """Yield the program of each family that needs rules, with its ranges, and with its ranges and hosts."""
+def _families(opening: Opening) -> Iterator[tuple[str, Opening]]:
+    """Yield the program of each family that needs rules, with its part of the opening."""
     for family, program in PROGRAMS.items():
-        inside, known = ([one for one in ones if one.family == family] for ones in (ranges, [*ranges, *hosts]))
-        if inside and shutil.which(program) is not None:
-            yield program, inside, known
+        wanted = opening.of_family(family)
+        if wanted.ranges and shutil.which(program) is not None:
+            yield program, wanted
 
 
 def announces_changes() -> bool:
@@ -130,28 +131,44 @@ def _called(port: int) -> tuple[str, str]:
     return f"{PREFIX}{port}", f"{PREFIX}{port}-LAST"
 
 
-def _between_hosts(name: str, table: str, inside: list[Cidr], known: list[Cidr], devices: Sequence[str]) -> Chains:
-    names = [json.dumps(device, ensure_ascii=False) for device in devices]  # they may contain quotes
-    arriving, leaving = ([f"{way} {device} -s {one}" for device in names for one in known] for way in ("-i", "-o"))
-    routed = [f"-i {ROUTED} -o {ROUTED} -s {one}" for one in inside]
-    # A container that reaches itself by a published port needs another source address.
-    direct = [f"-s {one} -m conntrack ! --ctstate DNAT" for one in inside]
-    rules = {"filter": (arriving + leaving + routed, known), "nat": (direct, inside), "raw": (arriving, inside)}
-    sources, targets = rules[table]
+def _between_hosts(name: str, table: str, wanted: Opening, separations: Iterable[str]) -> Chains:
+    """The first chain tests the source, and the second one the destination.
+
+    A host's own address can lie in an unrouted part, so each chain tests the hosts before it leaves for those parts.
+    """
+    names = [json.dumps(device, ensure_ascii=False) for device in wanted.devices]  # they may contain quotes
+    arriving, leaving = ([f"{way} {device}" for device in names] for way in ("-i", "-o"))
+    ways = {"filter": arriving + leaving, "raw": arriving, "nat": []}[table]
+    hosts = wanted.hosts if ways else ()
+    more = {
+        "filter": [f"-i {ROUTED} -o {ROUTED}"],
+        "raw": [],
+        # A container that reaches itself by a published port needs another source address.
+        "nat": ["-m conntrack ! --ctstate DNAT"],
+    }[table]
     return {
-        name: [f"{source} -j {name}-TO" for source in sources],
-        f"{name}-TO": [f"-d {target} -j ACCEPT" for target in targets],
+        name: [
+            *(f"-j {chain}" for chain in separations),
+            *(f"-s {host} {way} -j {name}-TO" for way in ways for host in hosts),
+            *(f"-s {part} -j RETURN" for part in wanted.unrouted),
+            *(f"-s {one} {way} -j {name}-TO" for way in (*ways, *more) for one in wanted.ranges),
+        ],
+        f"{name}-TO": [
+            *(f"-d {host} -j ACCEPT" for host in hosts),
+            *(f"-d {part} -j RETURN" for part in wanted.unrouted),
+            *(f"-d {one} -j ACCEPT" for one in wanted.ranges),
+        ],
     }
 
 
-def _past_the_policy(name: str, inside: list[Cidr], bridges: Iterable[str]) -> Chains:
+def _past_the_policy(name: str, inside: Sequence[Cidr], bridges: Iterable[str]) -> Chains:
     """Containers may begin connections, except to other networks of this host. Others reach only published ports."""
     expected = "-m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT"
-    inward = [f"-o {device} -d {one}" for device in INSTALLED for one in inside]
+    inward = [f"-o {device} -d {one}" for device in CONNECTED for one in inside]
     return {
         name: [
             *(f"{way} {expected}" for way in inward),
-            *(f"-i {device} -s {one} -j {name}-TO" for device in INSTALLED for one in inside),
+            *(f"-i {device} -s {one} -j {name}-TO" for device in CONNECTED for one in inside),
         ],
         f"{name}-TO": [
             expected,
@@ -173,6 +190,9 @@ class _Table:
         lines = self._list(self._hook, may_fail=name == "raw")  # a kernel may lack this table
         if name == "filter" and any(map(DOCKER_CALL.search, lines)):
             lines += self._list("DOCKER", may_fail=True)
+        self.separations: list[str] = []
+        if name == "filter" and any(" -j DOCKER" in line for line in lines):
+            self.separations = [chain for chain in SEPARATIONS if self._list(chain, may_fail=True)]
         self.rules = [line[3:] for line in lines if line.startswith("-A ")]
         self.drops = f"-P {self._hook} DROP" in lines
 

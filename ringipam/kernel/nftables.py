@@ -4,8 +4,10 @@ Each table decides for itself: a packet that one accepts can be dropped by the n
 help. Our rules go to the top of each chain that could drop or masquerade such packets, and a comment marks them. The
 program that made the table may remove them at any time, or own the table, so that nobody else can change it.
 
-A forward chain with `policy drop` also gets rules at its end. They let the containers of `cni install` reach the
-outside, and the outside their published ports.
+A forward chain with `policy drop` also gets rules at its end. They let the containers of `cni install` and
+`podman create` reach the outside, and the outside their published ports.
+
+Docker closes its `--internal` networks in chains that come after our rules. So our rules leave their bridges out.
 
 Tables are read as text, as some releases of `nft` cannot print an owned table as JSON.
 """
@@ -15,15 +17,16 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from hashlib import blake2b
 from itertools import takewhile
 from typing import NamedTuple
 
 from ringipam.kernel import firewalld
-from ringipam.kernel.firewall import HOOKS, INSTALLED, NEIGHBOURS, ROUTED, output_of
+from ringipam.kernel.firewall import CONNECTED, HOOKS, NEIGHBOURS, ROUTED, output_of
 from ringipam.kernel.netlink import DUMP, Netlink, attributes
+from ringipam.kernel.opening import Opening
 from ringipam.kernel.verdicts import accepts
 from ringipam.model.address import Cidr, address_text
 
@@ -46,6 +49,8 @@ HAS_OWNER = re.compile(r"^\tflags .*\bowner\b", re.MULTILINE)
 CHAIN = re.compile(r"^\tchain (\S+) \{[^\n]*\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 HOOK = re.compile(r"\btype (\w+) hook (\w+)")
 RULE = re.compile(rf'(?:comment "({MARK}[^"]*)")? # handle (\d+)$', re.MULTILINE)
+INTERNAL = re.compile(r'iifname != "([^"]+)" .*drop comment "INTERNAL NETWORK INGRESS"')
+"""The rule with which Docker closes the bridge of an internal network."""
 DROPS, TRANSLATES = re.compile(r"\b(drop|reject|vmap)\b"), re.compile(r"\b(masquerade|snat)\b")
 
 Json = dict[str, object]
@@ -107,26 +112,21 @@ class KnownTables:
         return self._found
 
 
-def admit(
-    port: int,
-    ranges: Sequence[Cidr],
-    hosts: Sequence[Cidr],
-    devices: Sequence[str],
-    tables: KnownTables | None = None,
-) -> dict[Table, Closed]:
+def admit(opening: Opening, tables: KnownTables | None = None) -> dict[Table, Closed]:
     """Like `firewall.admit`; it changes only what is missing. Returns the tables that stay closed."""
     closed = {}
     for table in (tables or _tables)():
         text = ""
-        families = FAMILIES[table.family]
-        inside = [one for one in ranges if one.family in families]
+        parts = [opening.of_family(family) for family in FAMILIES[table.family]]
+        inside = [one for part in parts for one in part.ranges]
         try:
             text = _listed(table)
             commands: list[Json] = []
+            internal = INTERNAL.findall(text) if table.name == DOCKER else []
             for chain in _chains(table, text):
-                first = [rule for family in families for rule in _rules(chain.hook, family, ranges, hosts, devices)]
-                last = [rule for family in families if chain.drops for rule in _past_the_policy(family, ranges)]
-                commands += _commands(chain, f"{MARK}{port} ", first, last)
+                first = [rule for part in parts for rule in _rules(chain.hook, part, internal)]
+                last = [rule for part in parts if chain.drops for rule in _past_the_policy(part.ranges)]
+                commands += _commands(chain, f"{MARK}{opening.port} ", first, last)
             _change(commands)
         except OSError as error:
             pairs = [(one, to) for one in inside for to in inside if one.family == to.family]
@@ -228,36 +228,41 @@ def _commands(chain: _Chain, mine: str, first: list[list[Json]], last: list[list
     return deletions + [{verb: {"rule": {**chain.place, "comment": mark, "expr": rule}}} for verb, mark, rule in added]
 
 
-def _rules(
-    hook: str, family: int, ranges: Sequence[Cidr], hosts: Sequence[Cidr], devices: Sequence[str]
-) -> list[list[Json]]:
-    inside = [one for one in ranges if one.family == family]
-    if not (hook and inside and devices):
+def _rules(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Json]]:
+    """Return the rules for the top of a chain, for one family. `internal` are bridges that stay closed."""
+    if not (hook and wanted.ranges and wanted.devices):
         return []
-    # The members of a set must not overlap.
-    known = inside + [one for one in hosts if one.family == family and not any(one.start in at.range for at in inside)]
 
-    def accept(sources: list[Cidr], targets: list[Cidr], **interfaces: str) -> list[Json]:
-        tests = [_match({"meta": {"key": key}}, name) for key, name in interfaces.items()]
-        return [*tests, _within("saddr", sources), _within("daddr", targets), ACCEPT]
+    def containers(field: str) -> list[Json]:
+        return [_within(field, wanted.ranges), *([_within(field, wanted.unrouted, "!=")] if wanted.unrouted else [])]
 
+    def interfaces(**names: str) -> list[Json]:
+        return [_match({"meta": {"key": key}}, name) for key, name in names.items()]
+
+    among_containers = [*containers("saddr"), *containers("daddr"), ACCEPT]
     if hook == "postrouting":
         # A container that reaches itself by a published port needs another source address.
         # nft would list `== 0` with the operator `!`. Podman's netavark cannot parse that, and starts no container.
-        return [[_match({"&": [{"ct": {"key": "status"}}, "dnat"]}, "dnat", "!="), *accept(inside, inside)]]
+        return [[_match({"&": [{"ct": {"key": "status"}}, "dnat"]}, "dnat", "!="), *among_containers]]
+    pairs = [among_containers]
+    if wanted.hosts:
+        pairs.append([_within("saddr", wanted.hosts), *containers("daddr"), ACCEPT])
+        pairs.append([*containers("saddr"), _within("daddr", wanted.hosts), ACCEPT])
     if hook == "prerouting":
-        return [accept(known, inside, iifname=name) for name in devices]
-    between_hosts = [accept(known, known, **{way: name}) for name in devices for way in ("iifname", "oifname")]
-    return [*between_hosts, accept(inside, inside, iifname=_pattern(ROUTED), oifname=_pattern(ROUTED))]
+        return [[*interfaces(iifname=name), *pair] for name in wanted.devices for pair in pairs]
+    rules = [[*interfaces(iifname=_pattern(ROUTED), oifname=_pattern(ROUTED)), *among_containers]]
+    for way, other in ("iifname", "oifname"), ("oifname", "iifname"):
+        others = [_match({"meta": {"key": other}}, {"set": sorted(internal)}, "!=")] if internal else []
+        rules += [[*interfaces(**{way: name}), *others, *pair] for name in wanted.devices for pair in pairs]
+    return rules
 
 
-def _past_the_policy(family: int, ranges: Iterable[Cidr]) -> list[list[Json]]:
+def _past_the_policy(inside: Sequence[Cidr]) -> list[list[Json]]:
     """Containers may begin connections, except to other networks of this host. Others reach only published ports."""
-    inside = [one for one in ranges if one.family == family]
     if not inside:
         return []
     outward, inward = (
-        [[_match({"meta": {"key": key}}, _pattern(device)), _within(field, inside)] for device in INSTALLED]
+        [[_match({"meta": {"key": key}}, _pattern(device)), _within(field, inside)] for device in CONNECTED]
         for key, field in (("iifname", "saddr"), ("oifname", "daddr"))
     )
     expected = (
@@ -276,9 +281,9 @@ def _pattern(device: str) -> str:
     return device.replace("+", "*")
 
 
-def _within(field: str, ones: Sequence[Cidr]) -> Json:
+def _within(field: str, ones: Sequence[Cidr], operator: str = "==") -> Json:
     prefixes = [{"prefix": {"addr": address_text(one.start), "len": one.prefix_len}} for one in ones]
-    return _match({"payload": {"protocol": PROTOCOLS[ones[0].family], "field": field}}, {"set": prefixes})
+    return _match({"payload": {"protocol": PROTOCOLS[ones[0].family], "field": field}}, {"set": prefixes}, operator)
 
 
 def _match(left: object, right: object, operator: str = "==") -> Json:

@@ -12,7 +12,8 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ringipam.kernel.netlink import family_number
+from ringipam.kernel.bpf import receive_only
+from ringipam.kernel.netlink import family_number, read_address
 from ringipam.model.address import address_text, family_of, parse_address
 
 ICMP = struct.Struct("!BBHHH")
@@ -23,6 +24,9 @@ PROTOCOLS = {4: socket.IPPROTO_ICMP, 6: socket.IPPROTO_ICMPV6}
 HOPS = {4: (socket.IPPROTO_IP, socket.IP_TTL), 6: (socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS)}
 MTU_DISCOVER, PROBE = {4: 10, 6: 23}, 3
 """With this option, packets are never fragmented, whatever the kernel has learned about the path."""
+TRANSPARENT = {4: 19, 6: 75}
+"""With this option, a socket can send from an address that the host does not have."""
+ETHER_TYPES = {4: 0x0800, 6: 0x86DD}
 TRIES, WAIT_S = 3, 0.5
 
 
@@ -84,6 +88,37 @@ def ping_all(source: int, pings: Collection[Ping]) -> dict[Ping, Reply]:
                     opened.sendto(icmp_packet(ECHO[family], identifier, number, data), (address_text(ping.target), 0))
                 receive(0.001)  # before the buffer is full
             receive(WAIT_S)
+    return found
+
+
+def answering(source: int, targets: Collection[int]) -> set[int]:
+    """Ping from an address that is on no interface. Returns the targets that answer within 1.5 s. Raises OSError.
+
+    The answers are read from the wire, before the kernel finds that it has no use for them.
+    """
+    family, identifier = family_of(source), int.from_bytes(os.urandom(2))
+    end, size = HEADER_BYTES[family], 4 if family == 4 else 16  # both headers end with the two addresses
+    found: set[int] = set()
+    with (
+        socket.socket(family_number(source), socket.SOCK_RAW, PROTOCOLS[family]) as sender,
+        socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ETHER_TYPES[family])) as wire,
+    ):
+        receive_only(wire, end - 4, [source])
+        sender.setsockopt(HOPS[family][0], TRANSPARENT[family], 1)
+        sender.bind((address_text(source), 0))
+        for _ in range(TRIES):
+            for target in set(targets) - found:
+                with suppress(OSError):  # then there is no answer
+                    sender.sendto(icmp_packet(ECHO[family], identifier, 0, b""), (address_text(target), 0))
+            end_s = time.monotonic() + WAIT_S
+            while found < {*targets} and select.select([wire], [], [], max(0, end_s - time.monotonic()))[0]:
+                packet = wire.recv(256)
+                with suppress(struct.error):  # it is too short
+                    kind, _, _, its, _ = ICMP.unpack_from(packet, end)
+                    if (kind, its) == (ECHO_REPLY[family], identifier):
+                        found.add(read_address(packet[end - 2 * size : end - size]))
+                if time.monotonic() > end_s:
+                    break
     return found
 
 

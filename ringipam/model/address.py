@@ -208,6 +208,16 @@ TICKETS = parse_cidr("fd72:6970::/32")
 """Routes to single addresses in here are the tickets of addresses that are unique by routes (docs/edge.md)."""
 
 
+def prefixes_of(span: Range) -> list[Cidr]:
+    """Return the fewest CIDRs that cover exactly a range of one family."""
+    found, (start, end) = [], span
+    while start < end:
+        size = min(start & -start or end, 1 << (end - start).bit_length() - 1)
+        found.append(Cidr(start, (32 if family_of(start) == 4 else 128) - size.bit_length() + 1))
+        start += size
+    return found
+
+
 def block_length(whole: Cidr) -> int:
     """Return the usual prefix length of a container network in a range: 24 or 64, or more if the range is small."""
     usual, bits = (24, 4) if whole.family == 4 else (64, 8)  # a small range has 2 ** bits blocks

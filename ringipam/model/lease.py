@@ -73,6 +73,8 @@ LASTING = ("user", "machine", "group")
 ANONYMOUS = "_"
 """Weave's id for a container without one. The id of its lease is then the address. No later request gets the same
 lease, as nobody can tell whether it is for the same container."""
+SETUP = "setup"
+"""The id of the first address, which `ringipam setup` leases. Nothing runs there."""
 EXPOSED = "weave:expose"
 """The id under which Weave's clients claim an address for each host itself."""
 

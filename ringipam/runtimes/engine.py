@@ -100,13 +100,8 @@ class Engine:
 
     async def identity(self) -> Identity:
         """Return it for containers. Unlike networks, they are also hidden by another storage driver."""
-        info, none_id = await self._find("/info"), ""
-        root = _root(info)
-        try:
-            none_id = _get(await self._find("/networks/none") or {}, "Id", str)
-        except RefusedError as error:  # a proxy may allow only questions about containers
-            if error.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-                raise
+        info = await self._find("/info")
+        root, none_id = _root(info), _get(await self._find_network("none"), "Id", str)
         return Identity(root, f"{none_id} {_get(info, 'Driver', str)}".strip())
 
     async def containers(self) -> dict[str, str]:
@@ -203,15 +198,31 @@ class Engine:
         return found
 
     async def names(self, container: str) -> dict[int, frozenset[str]]:
-        """Return for each address of a container its name, its aliases, and its host name with a final dot."""
+        """Return for each address of a container its name, its aliases, and its host name with a final dot.
+
+        An address in an internal network has none, as no container outside that network reaches it.
+        """
         shown = await self._find(f"/containers/{quote(container, safe='')}/json") or {}
         config = _get(shown, "Config", dict)
         host_name = f"{_get(config, 'Hostname', str)}.{_get(config, 'Domainname', str)}".strip(".")
         own = {_get(shown, "Name", str).removeprefix("/"), *([f"{host_name}."] if "." in host_name else [])}
-        return {
-            address: frozenset({*own, *map(str, _get(endpoint, "Aliases", list))} - {container[:SHORT_ID_LENGTH]})
-            for address, endpoint in _endpoints(shown).items()
-        }
+        found = {}
+        for address, endpoint in _endpoints(shown).items():
+            names = {*own, *map(str, _get(endpoint, "Aliases", list))} - {container[:SHORT_ID_LENGTH]}
+            found[address] = frozenset(() if await self._is_internal(_get(endpoint, "NetworkID", str)) else names)
+        return found
+
+    async def _is_internal(self, network: str) -> bool:
+        return bool(network) and _get(await self._find_network(network), "Internal", bool)
+
+    async def _find_network(self, network: str) -> dict[str, object]:
+        """Return a network, or {} if it is gone. A proxy may also allow only questions about containers."""
+        try:
+            return await self._find(f"/networks/{quote(network, safe='')}") or {}
+        except RefusedError as error:
+            if error.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                raise
+            return {}
 
     def changes(self) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
         """Yield the events from now on after which `running` may differ."""

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-from lab import Host, run, until
+from lab import Host, Lab, entering, run, until
 
 BRIDGE = "dk0"
 NETAVARK = """
@@ -117,3 +117,10 @@ def firewalld(host: Host) -> Iterator[Callable[[str], str]]:
         start("firewalld", "--nofork", "--nopid", "--log-target=console", f"--system-config={directory}")
         until("firewalld runs", lambda: run(*prefix, "firewall-cmd", "--state", check=False) == "running\n", 90)
         yield partial(run, *prefix, "sh", "-ec")
+
+
+def drop_foreign_addresses(lab: Lab) -> None:
+    """The switch passes only packets between the hosts' own addresses, as a cloud does."""
+    rules = "ip saddr != 192.168.77.0/24 drop; ip daddr != 192.168.77.0/24 drop; meta protocol ip6 drop"
+    cloud = f"table bridge cloud {{ chain passing {{ type filter hook forward priority 0; {rules}; }}; }}"
+    run(*entering(lab.switch), "nft", "--file", "-", input_text=cloud)

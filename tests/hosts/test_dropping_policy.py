@@ -18,6 +18,7 @@ from rulesets import firewalld, forward_chain, nft, owned, table, ufw
 
 from ringipam.kernel import nftables
 from ringipam.kernel.namespaces import add_namespace, inside
+from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
 PLUGINS = Path("/usr/lib/cni")
@@ -157,6 +158,25 @@ def test_other_networks_of_the_host_stay_closed(site: Site, kind: str) -> None:
         assert not any(connects(*way) for way in ways)
 
 
+@pytest.mark.parametrize("kind", ["iptables", "nftables"])
+def test_a_network_of_podman_create_has_a_way_out_and_no_way_in(site: Site, kind: str) -> None:
+    """netavark with nftables has no rule in the tables of others."""
+    subnet = site.host.cli("allocate", "podman:web", "--block", "24", "--subnet", RANGES[0]).partition(".0/")[0]
+    site.shell(f"ip link add podman1 up type bridge; ip address add {subnet}.1/24 dev podman1")
+    with ExitStack() as stack:
+        stack.callback(site.shell, "ip link del podman1")
+        container = site.host.start_container(f"{subnet}.2/24", bridge="podman1")
+        run(*entering(container), "ip", "route", "add", "default", "via", f"{subnet}.1")
+        stack.enter_context(listen(container, UNPUBLISHED))
+        until("it is connected", lambda: connects(site.outside, f"{subnet}.2", UNPUBLISHED))
+
+        dropping = table(site.host, "inet mine", forward_chain("policy drop"))
+        stack.enter_context(site.policy_drop() if kind == "iptables" else dropping)
+
+        until("it reaches the outside", lambda: connects(container, OUTSIDE[0], INNER), PATIENCE_S)
+        assert not connects(site.outside, f"{subnet}.2", UNPUBLISHED)
+
+
 @pytest.mark.skipif(shutil.which("ufw") is None, reason="needs ufw")
 def test_ufw_and_its_rules(site: Site) -> None:
     with ufw(site.host) as shell:
@@ -211,6 +231,6 @@ def test_the_warning_ends_only_when_packets_get_to_the_policy(tmp_path: Path, ca
     chains = f"chain policy_ringipam {{ ip saddr {RANGES[0]} ip daddr {RANGES[0]} accept; }};"
     chains += f" chain filter_FORWARD_POLICIES {{ {call} reject; }}; {forward_chain('jump filter_FORWARD_POLICIES')}"
     with Lab(tmp_path, 1) as lab, owned(lab.hosts[0], "inet firewalld", chains):
-        closed = inside(lab.hosts[0].namespace, partial(nftables.admit, 6783, CIDRS[:1], [], ["eth0"]))
+        closed = inside(lab.hosts[0].namespace, partial(nftables.admit, Opening(6783, CIDRS[:1], [], ["eth0"])))
 
     assert [f"--add-source={RANGES[0]}" in one.advice for one in closed.values()] == ([] if is_open else [True])

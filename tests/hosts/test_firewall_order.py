@@ -12,11 +12,13 @@ from lab import Lab, run
 
 from ringipam.kernel import firewall
 from ringipam.kernel.namespaces import inside
+from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("iptables") is None, reason="needs iptables")]
 
 FIRST, LAST = "-j RINGIPAM-6783", "-j RINGIPAM-6783-LAST"
+RANGE = parse_cidr("10.32.0.0/12")
 DOCKER = ["-j DOCKER-USER", "-j DOCKER-FORWARD"]
 ENGINES = {
     "kube-router": ['-m comment --comment "kube-router netpol" -j KUBE-ROUTER-FORWARD', "-j KUBE-FORWARD"],
@@ -47,7 +49,7 @@ class Rules:
 
     def look(self, chain: str = "FORWARD", table: str = "filter", devices: Sequence[str] = ("eth0",)) -> list[str]:
         """Look as a daemon does, and return the rules of a chain."""
-        inside(self.namespace, partial(firewall.admit, 6783, [parse_cidr("10.32.0.0/12")], [], devices, self._written))
+        inside(self.namespace, partial(firewall.admit, Opening(6783, [RANGE], [], devices), self._written))
         return [line.split(" ", 2)[2] for line in self.iptables("-t", table, "-S", chain).splitlines()[1:]]
 
 
@@ -137,3 +139,11 @@ def test_a_chain_that_only_nft_can_list_is_no_obstacle(rules: Rules) -> None:
 
     inside(rules.namespace, firewall.withdraw)
     assert "RINGIPAM" not in run("ip", "netns", "exec", rules.namespace, "nft", "list", "ruleset")
+
+
+@pytest.mark.parametrize("chain", firewall.SEPARATIONS)
+def test_the_chain_that_closes_dockers_internal_networks_decides_before_our_rules(rules: Rules, chain: str) -> None:
+    rules.add("-A", DOCKER)
+    rules.add("-A", [f"-j {chain}"], "DOCKER-FORWARD")
+
+    assert rules.look("RINGIPAM-6783")[0] == f"-j {chain}"

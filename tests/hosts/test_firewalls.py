@@ -20,6 +20,7 @@ from rulesets import BRIDGE, docker_28, docker_29, firewalld, forward_chain, nft
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.nftables import firewalld_advice
 from ringipam.model.address import parse_cidr
+from ringipam.model.paths import FOREIGN_ADDRESSES
 
 NEEDED = "nft", "firewalld", "dbus-daemon", "iptables-legacy", "iptables-nft"
 pytestmark = [
@@ -167,7 +168,8 @@ def test_routes_names_a_host_that_does_not_forward(site: Site) -> None:
     run(*second.inside, "sysctl", "-qw", "net.ipv4.ip_forward=0")
     try:
         said = (
-            "192.168.77.2 answers, but packets for containers do not pass: check its routes, its"
+            f"192.168.77.2 answers, but packets for containers vanish. {FOREIGN_ADDRESSES}. Otherwise check"
+            " its routes, its"
             " `sysctl net.ipv4.ip_forward`, and the firewalls there and here"
         )
         until(said, lambda: failures(first) == {("h2", 4): said}, PATIENCE_S)

@@ -15,6 +15,7 @@ from rulesets import NETAVARK, nft, table
 
 from ringipam.kernel import nftables
 from ringipam.kernel.namespaces import inside
+from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
@@ -38,7 +39,9 @@ def unknown_operators(host: Host) -> set[str]:
 def test_all_of_our_rules_have_known_operators(tmp_path: Path) -> None:
     dropping = NETAVARK.replace("priority filter;", "priority filter; policy drop;")
     with Lab(tmp_path, 1) as lab, table(host := lab.hosts[0], "inet netavark", dropping):
-        assert not inside(host.namespace, partial(nftables.admit, 6783, list(map(parse_cidr, RANGES)), [], ["br0"]))
+        assert not inside(
+            host.namespace, partial(nftables.admit, Opening(6783, list(map(parse_cidr, RANGES)), [], ["br0"]))
+        )
 
         assert "ringipam0" in nft(host, "list table inet netavark")
         assert not unknown_operators(host)

@@ -17,13 +17,14 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from ringipam import features
 from ringipam.api.cluster import Apply
 from ringipam.api.request import Answer, Verb
-from ringipam.features.routes.firewalls import Iptables, Opening
+from ringipam.features.routes.firewalls import Iptables
 from ringipam.host import open_network
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_veth, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import ROUTES, Changes, Netlink
+from ringipam.kernel.opening import Opening
 from ringipam.kernel.routes import Route, delete_route, put_route
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import Config
@@ -156,7 +157,7 @@ def test_a_host_that_joins_costs_the_firewalls_one_program(host: str, programs: 
 
     def look(hosts: int) -> None:
         inside(host, partial(iptables.admit, opening(hosts)))
-        inside(host, partial(nftables.admit, *opening(hosts)[:4], tables))
+        inside(host, partial(nftables.admit, opening(hosts), tables))
 
     look(1)
     programs.clear()
@@ -165,7 +166,7 @@ def test_a_host_that_joins_costs_the_firewalls_one_program(host: str, programs: 
 
     assert programs == ["iptables-restore"]
     changed = output_in(host, "iptables", "-S")
-    inside(host, partial(firewall.admit, *opening(2)[:4]))
+    inside(host, partial(firewall.admit, opening(2)))
     assert "192.168.77.3" in changed
     assert changed == output_in(host, "iptables", "-S")
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from ringipam.core.state import AddressNames
 from ringipam.model.attachment import HOST_NAME, NAMESPACE, POD
-from ringipam.model.lease import BLOCK, Lease, lasting_class
+from ringipam.model.lease import BLOCK, SETUP, Lease, lasting_class
 from ringipam.model.names import is_dns_name
 
 LABEL = "dns"
@@ -36,7 +36,7 @@ def names_of(lease: Lease, given: AddressNames) -> set[str]:
     elif lasting_class(lease.id):
         own = lease.id.partition(":")[2].partition("@")[0]
     else:
-        own = "" if "." in lease.id else lease.id  # Docker's leases have their address as their id
+        own = "" if "." in lease.id or lease.id == SETUP else lease.id  # Docker's leases have their address as their id
     names = valid((own, labels.get(HOST_NAME, ""), *labelled(lease)))
     return names if given.at is None else names | valid((given.of(lease),))
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from ringipam.errors import DaemonUnreachableError, RequestError
 from ringipam.features.routes.requests import ShowRoutes
@@ -50,26 +51,27 @@ def _routes(options: Namespace) -> None:
     daemon = client(options)
     found = daemon.perform(ShowRoutes)
     if options.json:
-        print_json({**found, "tests": [] if options.no_test else [one._asdict() for one in _tests(daemon)]})
+        print_json({**found, "tests": [] if options.no_test else [one._asdict() for one in _tests(daemon, found)]})
         return
     rows = [(one["prefix"], one["host"], _way(one)) for one in found["routes"]]
     print_rows(("PREFIX", "HOST", "ROUTE"), rows, "no routes: no other host has addresses")
     for problem in found.get("problems", ()):
         print(f"warning: {problem}")
-    if not options.no_test and (tests := _tests(daemon)):
+    if not options.no_test and (tests := _tests(daemon, found)):
         print()
         results = [(one.host, one.source, one.target, f"{one.result}: {one.detail}") for one in tests]
         print_table(("HOST", "FROM", "TO", "PACKETS BETWEEN CONTAINERS"), results)
 
 
-def _tests(daemon: Client) -> list[Tested]:
+def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
     from ringipam.features.routes.reach import check_hosts
 
     status = daemon.status()
     here, ranges = status["peer"]["name"], [parse_cidr(one["range"]) for one in status["ranges"]]
     others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in ("left", "removed")} - {here}
     progress.waits_for("test packets between the containers of this host and those of the others")
-    return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), ranges) if others else []
+    unrouted = list(map(parse_cidr, found.get("unrouted", ())))  # a daemon of release 0.4 does not say it
+    return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), ranges, unrouted) if others else []
 
 
 def _way(shown: dict[str, str]) -> str:

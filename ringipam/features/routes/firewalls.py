@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from math import inf
-from typing import NamedTuple
 
 import trio
 
 from ringipam.host.upkeep import Problems
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.netlink import Changes
-from ringipam.model.address import Cidr
+from ringipam.kernel.opening import Opening
 
 LOOK_S = 5.0
 """How often the rules of iptables-legacy are checked, and how soon an error is tried again."""
@@ -21,17 +20,6 @@ IDLE_SHARE = 4
 """If nftables change all the time, the pause between two looks is this many times as long as a look."""
 
 in_thread = partial(trio.to_thread.run_sync, abandon_on_cancel=True)
-
-
-class Opening(NamedTuple):
-    """What may pass: see `firewall.admit`."""
-
-    port: int
-    ranges: Sequence[Cidr]
-    hosts: Sequence[Cidr]
-    devices: Sequence[str]
-    emptied: Sequence[int] = ()
-    """The families whose ranges are all retired."""
 
 
 class Iptables:
@@ -48,7 +36,7 @@ class Iptables:
         before = nftables.generation() if is_announced else None
         known, self._known, rest = self._known, None, wanted._replace(hosts=())
         change = firewall.change_hosts if known == (rest, before) else firewall.admit
-        transactions = change(*wanted[:4], self._written)
+        transactions = change(wanted, self._written)
         transactions += sum(firewall.withdraw_family(wanted.port, family) for family in wanted.emptied)
         if before is not None and nftables.generation() == before + transactions:
             self._known = rest, before + transactions
@@ -85,7 +73,7 @@ class Firewalls:
         tables = nftables.KnownTables()
 
         async def look(wanted: Opening) -> bool:
-            self._closed = await in_thread(nftables.admit, *wanted[:4], tables)
+            self._closed = await in_thread(nftables.admit, wanted, tables)
             return all(one.why == nftables.OWNED for one in self._closed.values())
 
         await self._keep("nftables", look)

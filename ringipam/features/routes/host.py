@@ -5,30 +5,31 @@ It asks the node which host has which addresses, and never touches routes of oth
 
 from __future__ import annotations
 
-import socket
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
-from functools import cache, lru_cache
+from functools import cache
 from math import inf
 from typing import NamedTuple
 
 import trio
 
 from ringipam.api.views import Why
-from ringipam.core.wire.limits import NEXT_HOPS_MAX
-from ringipam.errors import RequestError, RingIpamError
-from ringipam.features.routes.firewalls import Firewalls, Opening
+from ringipam.errors import RingIpamError
+from ringipam.features.routes.firewalls import Firewalls
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, RouteReport, RoutesReport, ShowRoutes
 from ringipam.features.routes.rules import route_inputs
+from ringipam.features.routes.ways import LINK_LOCAL, Ways, device_name, literal, networks_of, own_next_hops, resolved
 from ringipam.host import Host
 from ringipam.host.strangers import foreign_next_hops, name_servers
 from ringipam.host.upkeep import Problems, answer_to, running
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, RULES, Changes, Netlink
-from ringipam.kernel.routes import Route, Way, delete_route, put_route, reaches_elsewhere, routes, way_to
+from ringipam.kernel.opening import Opening
+from ringipam.kernel.routes import Route, Way, delete_route, put_route, reaches_elsewhere, routes
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
-from ringipam.model.address import TICKETS, Cidr, address_text, enclosing, family_of, parse_address, parse_cidr
+from ringipam.model.address import TICKETS, Cidr, address_text, enclosing, family_of
 from ringipam.model.config import parse_endpoint
+from ringipam.model.names import names_text
 from ringipam.node.clock import next_round_s
 
 PAUSE_S = 0.5
@@ -47,7 +48,8 @@ RESOLVE_S = 10.0
 """How often the names of other hosts are looked up."""
 FOREIGN_MAX, ASKED_MAX, NAMED_MAX = 512, 64, 5
 """How many addresses routes leave out, how many are looked up at once, and how many a warning names."""
-LINK_LOCAL = parse_cidr("fe80::/10").range
+MISSING_S = 4.0
+"""For so long a host may lack routes without a warning, as a new one has yet to say where it takes packets."""
 
 
 @asynccontextmanager
@@ -116,6 +118,8 @@ class RouteKeeper:
         until a restart, as the operator may come again."""
         self._refused: dict[Cidr, str] = {}
         """Prefixes whose route the kernel refuses, and why."""
+        self._missing_since_s: dict[str, float] = {}
+        """The hosts to which a route is missing."""
         self._kept: set[Cidr] = set()
         """Prefixes whose routes this process has needed. Others may be those of another daemon on this host."""
         self._containers: set[int] = set()
@@ -131,7 +135,8 @@ class RouteKeeper:
             reason = "this host runs with --routes off, or may not change routes"
             self._others = tuple(Entry(one.prefix, one.host, None, reason) for one in self._found.others)
         published = (Entry(*one, None, "") for shown in self._host.published_routes for one in shown())
-        return RoutesReport(self.mode, list(map(self._report, (*self._shown, *published))), self._failures())
+        shown = list(map(self._report, (*self._shown, *published)))
+        return RoutesReport(self.mode, shown, self._failures(), list(map(str, self._found.unrouted)))
 
     def _failures(self) -> list[str]:
         return [*self._problems.values(), *self.firewalls.warnings()]
@@ -146,13 +151,11 @@ class RouteKeeper:
             prefix=str(prefix),
             host=host,
             via=address_text(route.gateway) if route and route.gateway is not None else "",
-            device=_name_of(route.device) if route and route.device else "",
+            device=device_name(route.device) if route and route.device else "",
             problem=self._refused.get(prefix, reason),
         )
 
     def warnings(self) -> list[str]:
-        """Say which hosts have no route, unless all have none: then the hosts have no common network."""
-        missing = {entry.host for entry in self._shown if entry.reason or entry.prefix in self._refused}
         found = self._failures()
         if self._foreign:
             named = ", ".join(map(address_text, list(self._foreign)[:NAMED_MAX]))
@@ -160,10 +163,21 @@ class RouteKeeper:
                 f"this host talks to {named}, which lies in the cluster's ranges and is no container: routes leave"
                 " that out until a restart. Unless you have, exclude its network on all hosts, or choose another range"
             )
-        if missing and self._refused.keys() < {entry.prefix for entry in self._shown if entry.route}:
-            hosts = ", ".join(sorted(missing))
-            found.append(f"no routes lead to containers on {hosts}: see `ringipam routes`")
+        due_s = trio.current_time() - MISSING_S
+        if hosts := names_text(sorted(host for host, since_s in self._missing_since_s.items() if since_s <= due_s)):
+            found.append(
+                f"no routes lead to containers on {hosts}: see `ringipam routes`. If this host needs none, start it"
+                " with --routes off. It then keeps no routes to any host, and opens no firewall for containers"
+            )
         return found
+
+    def _note_missing(self) -> None:
+        """A silent host has a warning of its own, and a daemon on this machine needs no route."""
+        ways, now = self._ways(), trio.current_time()
+        is_alone = all((way := ways.to(host)) and way.is_local for host in self._hosts())
+        missing = {entry.host for entry in self._shown if entry.reason or entry.prefix in self._refused}
+        named = () if is_alone else missing - self._found.silent
+        self._missing_since_s = {host: self._missing_since_s.get(host, now) for host in named}
 
     # ── the kernel ───────────────────────────────────────────────────────────────────────────────
 
@@ -213,7 +227,8 @@ class RouteKeeper:
         """Make the routes and the firewalls fit the last answer of the node. Raises OSError."""
         shared = self._shared()
         told = self._next_hops, self._near
-        self._next_hops, self._near = own_next_hops(shared, self._ranges), _networks(shared)
+        self._next_hops = own_next_hops(shared, self._ranges, self._ways().sources(self._hosts()))
+        self._near = networks_of(shared)
         if told != (self._next_hops, self._near):
             with suppress(RingIpamError):
                 await self._ask(self._next_hops)
@@ -223,6 +238,7 @@ class RouteKeeper:
         self._has_hosts_in_ranges = any(map(self._is_managed, hosts))
         self.firewalls.want(self._needed_opening(is_learning=is_learning))
         self._keep(remove=not is_learning)
+        self._note_missing()
 
     @property
     def _network(self) -> Network:
@@ -258,9 +274,7 @@ class RouteKeeper:
         """Look up the other hosts that are known by name. Their addresses can change."""
         while True:
             peers, self._new_peers = self._found.peers, trio.Event()
-            named = {
-                peer: await _resolved(peer) or self._named.get(peer, []) for peer in peers if _literal(peer) is None
-            }
+            named = {peer: await resolved(peer) or self._named.get(peer, []) for peer in peers if literal(peer) is None}
             if named != self._named:
                 self._named, self._look_s, self._is_due = named, 0.0, True
                 self._core.wake()
@@ -290,7 +304,7 @@ class RouteKeeper:
         found: set[int] = set()
         with self._problems.reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
             servers = set(name_servers())
-            near = cache(lambda: _networks(self._shared()))
+            near = cache(lambda: networks_of(self._shared()))
             used = connected_addresses(sockets).union(self._network.gateways, servers)
             found = {
                 address
@@ -320,7 +334,7 @@ class RouteKeeper:
 
     def _hosts(self) -> set[int]:
         """Return the addresses of the other hosts, as far as they are known."""
-        found = {at for peer in self._found.peers if (at := _literal(peer)) is not None}
+        found = {at for peer in self._found.peers if (at := literal(peer)) is not None}
         hops = {hop for hops in {one.next_hops for one in self._found.others} for hop in hops}
         return found.union(*self._named.values(), (hop for hop in hops if hop not in LINK_LOCAL))
 
@@ -398,97 +412,13 @@ class RouteKeeper:
             if is_learning and not is_only_host:
                 return None
             devices = {}
-        hosts = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in devices]
+        known = sorted({*devices, *self._found.own_addresses}) if devices else ()
+        hosts = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in known]
         port = parse_endpoint(self._host.config.listen_on)[1]
-        names = sorted(map(_name_of, {*devices.values()}))
+        names = sorted(map(device_name, {*devices.values()}))
         emptied = {one.family for one in self._found.retired} - {one.family for one in self._ranges}
-        return Opening(port, sorted(self._ranges, key=str), hosts, names, sorted(emptied))
-
-
-class Ways:
-    """How this host reaches others. The kernel cannot know on which network a link-local address is, but peers such as
-    `[fe80::1%eth0]:6783` say it."""
-
-    def __init__(self, netlink: Netlink, peers: Iterable[str] = (), known: dict[int, Way | None] | None = None) -> None:
-        """`known` remembers the answers of the kernel."""
-        self._netlink = netlink
-        self._known = {} if known is None else known
-        self._scopes: dict[int, int] = {}
-        for peer in peers:
-            if "%" in peer and (address := _literal(peer)) is not None:
-                scope = parse_endpoint(peer)[0].partition("%")[2]
-                with suppress(OSError):  # there is no such device
-                    self._scopes[address] = int(scope) if scope.isdecimal() else socket.if_nametoindex(scope)
-
-    def to(self, host: int) -> Way | None:
-        if host in LINK_LOCAL:
-            return Way(self._scopes[host], None, None, is_local=False) if host in self._scopes else None
-        if host not in self._known:
-            self._known[host] = way_to(self._netlink, host)
-        return self._known[host]
-
-    def shared(self, there: Iterable[Interface], hosts: Iterable[int]) -> list[Interface]:
-        """Return this host's addresses on the devices on which it reaches other hosts directly."""
-        devices = {way.device for way in map(self.to, hosts) if way and way.is_direct}
-        return [one for one in there if one.device in devices]
-
-    def next_hop(self, next_hops: tuple[int, ...], family: int) -> tuple[int, int] | None:
-        """Return the device and gateway to a host for packets of a family, or None if they have no common network."""
-        near: dict[int, int] = {}
-        device = None
-        for hop in next_hops:
-            if hop not in LINK_LOCAL or hop in self._scopes:  # others are on the network of the address before them
-                way = self.to(hop)
-                device = way.device if way and way.is_direct else None
-            if device is not None:
-                near[hop] = device
-        # IPv4 packets can also go to a gateway with an IPv6 address.
-        usable = sorted((family_of(hop) != family, hop) for hop in near if family_of(hop) in (family, 6))
-        return (near[usable[0][1]], usable[0][1]) if usable else None
-
-
-def own_next_hops(shared: Iterable[Interface], ranges: Iterable[Cidr]) -> tuple[int, ...]:
-    """Return this host's addresses on the networks that it shares with other hosts, except those in `ranges`.
-
-    Each link-local address comes after another one of its network. There, an address of IPv4 is the most likely one to
-    be on a network of the other hosts.
-    """
-    found = [
-        (device, at in LINK_LOCAL, family_of(at) == 4, at)
-        for device, at, _ in shared
-        if not any(at in one.range for one in ranges)
-    ]
-    return tuple(at for *_, at in sorted(found)[:NEXT_HOPS_MAX])
+        return Opening(port, sorted(self._ranges, key=str), hosts, names, self._found.unrouted, sorted(emptied))
 
 
 def _ends(prefix: Cidr) -> tuple[int, int]:
     return prefix.start, prefix.range.end - 1
-
-
-def _networks(there: Iterable[Interface]) -> tuple[Cidr, ...]:
-    return tuple(sorted({enclosing(at, length) for _, at, length in there}, key=lambda network: network.start))
-
-
-@lru_cache(maxsize=4096)
-def _literal(peer: str) -> int | None:
-    """Return the address of a peer, or None if it is known by name."""
-    try:
-        return parse_address(parse_endpoint(peer)[0].partition("%")[0])
-    except RequestError:
-        return None
-
-
-async def _resolved(peer: str) -> list[int]:
-    """Return the addresses of a peer that is known by name, or [] if there are none."""
-    try:
-        found = await trio.socket.getaddrinfo(*parse_endpoint(peer), type=socket.SOCK_STREAM)
-    except (OSError, ValueError, RequestError):  # ValueError: an invalid host name
-        return []
-    return sorted(parse_address(str(at[0]).partition("%")[0]) for *_, at in found)
-
-
-def _name_of(device: int) -> str:
-    try:
-        return socket.if_indextoname(device)
-    except OSError:  # it was removed just now
-        return f"{device}"

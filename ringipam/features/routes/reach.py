@@ -13,6 +13,7 @@ import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
+from itertools import chain, islice, zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,7 +25,8 @@ from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
 from ringipam.kernel.routes import MAIN, Route, forwarding_route, routes, way_to
 from ringipam.kernel.rules import rules_for
 from ringipam.model.address import Cidr, Range, address_text, family_of
-from ringipam.model.lease import GATEWAY, STATIC, Lease
+from ringipam.model.lease import GATEWAY, SETUP, STATIC, Lease
+from ringipam.model.paths import FOREIGN_ADDRESSES
 
 TARGETS_MAX = 3
 """How many containers of a host are tried. Some may have ended, or ignore pings."""
@@ -49,26 +51,27 @@ class _Container(NamedTuple):
     mtu: int
 
 
-def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], ranges: Collection[Cidr]) -> list[Tested]:
-    """Test each other host, once for each family in which both hosts have containers."""
-    held: dict[str, list[int]] = {}
+def check_hosts(
+    here: str, others: Collection[str], leases: Iterable[Lease], ranges: Collection[Cidr], unrouted: Collection[Cidr]
+) -> list[Tested]:
+    """Test each other host, once for each family in which both hosts have containers outside `unrouted`."""
+    held: dict[str, list[Lease]] = {}
     lent: dict[str, list[Range]] = {}  # blocks in which only the engine knows its containers
     # A runtime's newest containers are the most likely ones to be running.
     for lease in sorted(leases, key=lambda lease: (bool(lease.via), lease.lease), reverse=True):
-        if lease.class_ in ("container", STATIC) and not lease.id.startswith(GATEWAY):
-            held.setdefault(lease.host, []).append(lease.at)
+        if lease.id == SETUP or lease.id.startswith(GATEWAY) or any(lease.at in part.range for part in unrouted):
+            continue
+        if lease.class_ in ("container", STATIC):
+            held.setdefault(lease.host, []).append(lease)
         elif lease.returned_by:
             lent.setdefault(lease.host, []).append(lease.span)
-    own = [*(Range(at, at + 1) for at in held.pop(here, ())), *lent.get(here, ())]
-    held = {host: ats for host, ats in held.items() if host in others}
+    own = [*(lease.span for lease in held.pop(here, ())), *lent.get(here, ())]
+    held = {host: its for host, its in held.items() if host in others}
     found: list[Tested] = []
     try:
         with Netlink() as netlink:
             for family in sorted({family_of(one.start) for one in own}):
-                targets = {
-                    host: [at for at in ats if family_of(at) == family][:TARGETS_MAX] for host, ats in held.items()
-                }
-                targets = {host: ats for host, ats in targets.items() if ats}
+                targets = {host: ats for host in held if (ats := _targets(held[host], family))}
                 if targets and (source := _find_container(netlink, own, next(iter(targets.values()))[0])):
                     found += _check(netlink, source, targets, ranges)
         why = "it needs root, and a container on this host with a route to the others"
@@ -80,6 +83,15 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], ran
             unknown = f"only the engine on {host} knows the addresses of its containers: ping one yourself"
         found.append(Tested(host, "", "", "not tested", why if host in held else unknown))
     return sorted(found)
+
+
+def _targets(leases: Iterable[Lease], family: int) -> list[int]:
+    """Choose a few addresses, from different subnets where possible, as an engine may close some of its networks."""
+    subnets: dict[Cidr, list[int]] = {}
+    for lease in leases:
+        if lease.block.family == family:
+            subnets.setdefault(lease.block, []).append(lease.at)
+    return list(islice(filter(None, chain(*zip_longest(*subnets.values()))), TARGETS_MAX))
 
 
 def _find_container(netlink: Netlink, leased: Collection[Range], target: int) -> _Container | None:
@@ -104,7 +116,16 @@ def _check(
 
     replies = send(Ping(at) for ats in targets.values() for at in ats)
     reached = {host: at for host, ats in targets.items() for at in ats if _is_answered(replies, Ping(at))}
-    missed = {host: ats[0] for host, ats in targets.items() if host not in reached}
+    # A host that says "unreachable" for an address has no container there.
+    own = {one.address for one in addresses(netlink)}
+    errors = {ping.target for ping, reply in replies.items() if reply.outcome is Outcome.UNREACHABLE}
+    unused = {at for at in errors if replies[Ping(at)].sender not in own}
+    running = {host: [at for at in ats if at not in unused] for host, ats in targets.items() if host not in reached}
+    missed = {host: ats[0] for host, ats in running.items() if ats}
+    for host in running.keys() - missed.keys():
+        target = targets[host][0]
+        sender = address_text(replies[Ping(target)].sender)
+        yield tested(host, target, "not tested", f"packets get to {sender}, which knows no running container there")
     sizes = [source.mtu, *(size for size in SIZES if size < source.mtu)]
     further = [Ping(at, size) for at in reached.values() for size in sizes]
     for target in missed.values():
@@ -214,16 +235,19 @@ def _lost_later(netlink: Netlink, host: str, target: int, replies: Mapping[Ping,
         sender = address_text(reply.sender)
         if reply.outcome is Outcome.REJECTED:
             return f"a firewall at {sender} rejects the packets: {there}"
-        return f"packets get to {sender}, which has no way to that address: is the container running?"
+        return f"packets get to {sender}, which has no way to that address: {there}"
     passed = [replies[ping].sender for hops in range(HOPS_MAX + 1) if (ping := Ping(target, hops=hops)) in replies]
     if passed:
         last = address_text(passed[-1])
-        return f"packets get to {last}; then a firewall drops them, or the container does not answer: {there}"
+        return (
+            f"packets get to {last}; then a firewall drops them, as Docker's does for an internal network, or the"
+            f" container does not answer: {there}"
+        )
     if hops := [hop for hop in _next_hop(netlink, target) if _is_answered(replies, Ping(hop))]:
         setting = FORWARDING[family_of(target)]
         return (
-            f"{address_text(hops[0])} answers, but packets for containers do not pass: check its routes, its"
-            f" `sysctl {setting}`, and the firewalls there and here"
+            f"{address_text(hops[0])} answers, but packets for containers vanish. {FOREIGN_ADDRESSES}. Otherwise check"
+            f" its routes, its `sysctl {setting}`, and the firewalls there and here"
         )
     return (
         f"nothing comes back from {host}: it is off or has no route back, or a firewall here or in the network drops"

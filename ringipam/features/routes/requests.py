@@ -31,6 +31,12 @@ class FoundRoutes(Struct, frozen=True, gc=False):
     """Whether the routes can change with a failover, which must not wait."""
     retired: tuple[Cidr, ...] = ()
     """Those of the ranges that another network may have by now."""
+    unrouted: tuple[Cidr, ...] = ()
+    """The parts of the ranges that are not behind a host: the hosts' networks, excluded addresses, and devices."""
+    own_addresses: tuple[int, ...] = ()
+    """The addresses in the ranges that hosts have themselves."""
+    silent: frozenset[str] = frozenset()
+    """The names of the hosts that cannot be reached."""
 
 
 class FindRoutes(Request[FoundRoutes], frozen=True):
@@ -59,8 +65,9 @@ class RoutesReport(Report):
     mode: RouteMode
     routes: list[RouteReport]
     problems: Annotated[list[str], about("What the daemon cannot change on its host, and what to do.")]
+    unrouted: Annotated[list[str], about("The parts of the ranges in which no containers are behind a host.")]
 
 
-@served("GET /v1/routes", "routes", "read", daemon=True)
+@served("GET /v1/routes", "routes", "read", daemon=True, method=True)
 class ShowRoutes(Request[RoutesReport], frozen=True):
     """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""

@@ -16,7 +16,7 @@ from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.core.wire.members import Member
 from ringipam.features.routes.prefixes import Stretch, fewest_prefixes
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
-from ringipam.model.address import Cidr, Range
+from ringipam.model.address import Cidr, Range, prefixes_of
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -68,6 +68,7 @@ class NextHops(Part):
             self.possession.ring_changes,
             self.members.departures,
             [(member.peer, member.address, member.next_hops, member.strays) for member in members.values()],
+            [peer for peer in members if not self.members.reachable(peer)],
             list(self.ranges.excluded),
             self.pools.all,
             self.pools.retired,
@@ -75,11 +76,12 @@ class NextHops(Part):
             self._groups_elsewhere(),
             bool(self.shared.group_at),
             verb.near,
-            foreign := verb.foreign | {at for at, need in self.unleased.needed.items() if need.use == OWN},
+            verb.foreign,
+            own_addresses := {at for at, need in self.unleased.needed.items() if need.use == OWN},
         )
         if at != self._found_for:
-            self._foreign = foreign
-            found, self._found_for = self._routes(members), at
+            self._foreign = verb.foreign | own_addresses
+            found, self._found_for = self._routes(members, own_addresses), at
             if found != self._found:
                 self._found = found
         self.effects.reply(request, self._found)
@@ -108,11 +110,11 @@ class NextHops(Part):
         return self._claimed
 
     def _of_devices(self) -> list[Range]:
-        """The pools of devices that would get routes, although they lie in the hosts' network."""
-        return self._on_link(one.subnet.range for one in self.pools.all.values() if not (one.managed or one.announce))
+        """The pools of devices that would get routes."""
+        return [one.subnet.range for one in self.pools.all.values() if not (one.managed or one.announce)]
 
     def _of_groups(self) -> list[Range]:
-        """Like `_of_devices`. Until a group has the lease of an address, a container may have that."""
+        """The virtual addresses in the hosts' network. Until a group has the lease, a container may have one."""
         leases = filter(None, map(self.register.at, self.shared.group_at))
         return self._on_link(to_ranges(sorted(lease.at for lease in leases if lease.class_ == "group")))
 
@@ -133,12 +135,15 @@ class NextHops(Part):
         partly = [net.range for net in self._near if not any(one.range.covers(net.range) for one in self.ranges.all)]
         return [span for span in spans if any(network.covers(span) for network in partly)]
 
-    def _routes(self, members: Mapping[str, Member]) -> FoundRoutes:
+    def _routes(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
         mine: dict[Cidr, str] = {}
         others: dict[Cidr, str] = {}
+        unrouted: list[Range] = []
         part_of_ring = self.possession.cluster and not self.members.gone(self.me)
         for one in self.ranges.all if part_of_ring else ():
-            hosts = self._hosts(one, members)
+            exceptions = self._exceptions(one, members)
+            unrouted += self._unrouted(one, exceptions)
+            hosts = self._hosts(one, members, exceptions)
             if one not in self._tables or self._tables[one][0] != hosts:
                 here = fewest_prefixes(_only(hosts, lambda hop: hop == self.me), one)
                 self._tables[one] = hosts, here, fewest_prefixes(_only(hosts, lambda hop: hop != self.me), one)
@@ -151,10 +156,21 @@ class NextHops(Part):
             tuple(PrefixOwner(prefix, name_of(peer), members[peer].next_hops) for prefix, peer in others.items()),
             bool(self.shared.group_at),
             tuple(one for one in self.ranges.all if one.range in self.pools.retired),
+            tuple(prefix for span in unrouted for prefix in prefixes_of(span)),
+            tuple(sorted(own_addresses)),
+            frozenset(map(name_of, self.members.others())) - {name_of(peer) for peer in self.members.in_reach()},
         )
 
-    def _hosts(self, one: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
-        """Return which member has the containers at each address of a range: its owner, except for strays and groups.
+    def _unrouted(self, one: Cidr, exceptions: list[Stretch]) -> list[Range]:
+        """Return the parts of a range for which the firewall stays as it is. Devices are no containers, even if a route
+        leads to them."""
+        devices = filter(None, map(one.range.intersect, self._of_devices()))
+        groups = [(at, at + 1) for at in self.shared.group_at]
+        closed = [*difference(devices, groups), *(at[:2] for at in exceptions if not at.hop)]
+        return difference(closed, [at[:2] for at in exceptions if at.hop])
+
+    def _exceptions(self, one: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
+        """Return the addresses of a range that are not behind their owner: strays, groups, and those without a route.
         Excluded and retired addresses belong to something else, such as a network behind a router."""
         strays: list[Stretch] = []
         for member in (one for one in members.values() if not one.standing.gone):  # its last word would stay for ever
@@ -165,7 +181,7 @@ class NextHops(Part):
             strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
         local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
         local += [network.range for network in self._near if one.range.covers(network.range)]
-        local += [*self._of_groups(), *self._of_devices(), *self.pools.retired]
+        local += [*self._of_groups(), *self._on_link(self._of_devices()), *self.pools.retired]
         foreign = to_ranges(sorted(address for address in self._foreign if address in one.range))
         around = (*self.ranges.excluded.within(*one.range), *filter(None, map(one.range.intersect, local)), *foreign)
         reached = merged(sorted(around))
@@ -173,15 +189,18 @@ class NextHops(Part):
         strays += [Stretch(*piece, "") for piece in excluded]
         groups = self._groups_elsewhere()
         routed = difference([(at, at + 1) for at in groups if at in one.range], [at[:2] for at in strays])
-        strays += [Stretch(at, at + 1, groups[at]) for piece in routed for at in range(*piece)]
+        return strays + [Stretch(at, at + 1, groups[at]) for piece in routed for at in range(*piece)]
+
+    def _hosts(self, one: Cidr, members: Mapping[str, Member], exceptions: list[Stretch]) -> list[Stretch]:
+        """Return which member has the containers at each address of a range: its owner, apart from the exceptions."""
         alive = {name_of(peer): peer for peer in members if self.members.reachable(peer)}
-        found = list(strays)
+        found = list(exceptions)
         for start, end, claim in self.possession.ring.segments(*one.range):
             # The containers of a former peer are on the same machine as its successor.
             owner = claim.owner if self.members.reachable(claim.owner) else alive.get(name_of(claim.owner), claim.owner)
             found += [
                 Stretch(*piece, owner if owner in members else "")
-                for piece in difference([(start, end)], [at[:2] for at in strays])
+                for piece in difference([(start, end)], [at[:2] for at in exceptions])
             ]
         return sorted(found)
 

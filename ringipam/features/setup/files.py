@@ -22,8 +22,6 @@ DIRECTORY = Path("/etc/ringipam")
 CONFIG = DIRECTORY / "ringipam.toml"
 PASSWORD = DIRECTORY / "password"
 RECORD = DIRECTORY / "made-by-setup.json"
-HOLDER = "setup"
-"""The id that gets the first address."""
 
 Thing = Literal["directory", "user", "password", "config", "unit", "service", "log"]
 

@@ -21,15 +21,15 @@ from ringipam.core.members.election import FOUNDED_ALONE
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError, RingIpamError
-from ringipam.features.setup import checks, greetings, routers, service
+from ringipam.features.setup import checks, greetings, paths, routers, service
 from ringipam.features.setup.connections import Connections
 from ringipam.features.setup.dialogue import Dialogue
-from ringipam.features.setup.files import CONFIG, HOLDER, PASSWORD, Record, Step, alone_as_root, digest
+from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step, alone_as_root, digest
 from ringipam.features.setup.roles import Role, listed
 from ringipam.features.setup.survey import Survey
 from ringipam.model.address import Cidr, parse_range
 from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET, Config, load_config, peer_endpoint
-from ringipam.model.lease import Lease, with_helpers
+from ringipam.model.lease import SETUP, Lease, with_helpers
 from ringipam.model.text import read_bytes
 from ringipam.node.store.files import replace_file
 from ringipam.node.store.inspection import inspect
@@ -78,18 +78,22 @@ class _Setup:
         self._steps += [*connections.before_the_start, *self._start(connections), *connections.after_the_start]
         dialogue.carry_out(self._steps)
         found: dict[str, object] = {"ranges": list(map(str, role.ranges)), "cluster": role.cluster or None}
-        lines = []
+        lines: list[str] = []
+        tested: list[paths.Path] = []
         if not options.dry_run:
             with Client(SYSTEM_SOCKET) as daemon:
-                address, status = self._address(daemon).interface, daemon.status()
+                lease = self._address(daemon)
+                address, status = lease.interface, daemon.status()
+                tested = paths.check_paths(daemon, lease.at)
             dialogue.warn(text for text in status["warnings"] if text != FOUNDED_ALONE)
+            paths.tell(dialogue, tested)
             ranges = [one["range"] for one in status["ranges"]]
             found = {"ranges": ranges, "cluster": status["cluster"], "address": address}
             lines += connections.next_steps
             if role.kind == "first":
                 there = f"run `ringipam setup {config.name}` there"
                 lines.append(f"to add a host, {there}; it asks for the password in {PASSWORD} here")
-            lines.append(f"{config.name} is ready. Its first address (`ringipam release {HOLDER}` frees it): {address}")
+            lines.append(f"{config.name} is ready. Its first address (`ringipam release {SETUP}` frees it): {address}")
         result = {
             "dry_run": options.dry_run,
             "changed": bool(self._steps),
@@ -101,6 +105,7 @@ class _Setup:
             **found,
             "connected": connections.connected,
             "hosts": survey.hosts,
+            "paths": [path._asdict() for path in tested],
             "warnings": dialogue.warnings,
         }
         print_answer(options, result, *lines)
@@ -164,7 +169,7 @@ class _Setup:
 
     def _as_given(self, ranges: Sequence[Cidr] = ()) -> Config:
         """Return the options in `PASSED_ON` as the daemon reads them. Raises RequestError if it would not start."""
-        return load_config(None, {"iprange": list(map(str, ranges)), "name": HOLDER, "init": "observer", **self._given})
+        return load_config(None, {"iprange": list(map(str, ranges)), "name": SETUP, "init": "observer", **self._given})
 
     def _data(self) -> tuple[str | None, Role | None]:
         """Return the name of this host, and the ring in its data directory. Raises RequestError."""
@@ -294,9 +299,9 @@ class _Setup:
     # ── the first address ────────────────────────────────────────────────────────────────────────
 
     def _address(self, daemon: Client) -> Lease:
-        waits_for_daemon(partial(Client, SYSTEM_SOCKET), HOLDER)
+        waits_for_daemon(partial(Client, SYSTEM_SOCKET), SETUP)
         try:
-            return with_helpers([daemon.allocate(HOLDER, timeout=self._options.timeout)])[0]
+            return with_helpers([daemon.allocate(SETUP, timeout=self._options.timeout)])[0]
         except (RequestTimeoutError, NotReadyError) as error:
             reasons = [error.message]
             with suppress(RingIpamError):

@@ -19,7 +19,6 @@ from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import (
     CONFIG,
     DIRECTORY,
-    HOLDER,
     PASSWORD,
     RECORD,
     Record,
@@ -33,7 +32,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
-from ringipam.model.lease import Lease, with_helpers
+from ringipam.model.lease import SETUP, Lease, with_helpers
 from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
@@ -109,9 +108,9 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
         by_routes = [lease for lease in leases if lease.ticket]
         managed = [parse_cidr(one["range"]) for one in status["ranges"]]
-        may_have_leases = status["leases"] > sum(lease.id == HOLDER for lease in leases)
+        may_have_leases = status["leases"] > sum(lease.id == SETUP for lease in leases)
         # `status` does not count users, machines and devices, which outlive every host but the last.
-        has_last_users = any(lease.class_ != "group" and lease.id != HOLDER for lease in last_known)
+        has_last_users = any(lease.class_ != "group" and lease.id != SETUP for lease in last_known)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
         if is_member and status["state"] == "fenced" and not options.no_leave:
             raise RequestError(
@@ -182,15 +181,15 @@ def _leave(options: Namespace) -> None:
     waits_for_daemon(partial(Client, SYSTEM_SOCKET))
     with Client(SYSTEM_SOCKET) as daemon:
         leases = with_helpers(daemon.leases())
-        has_containers = any(lease.class_ == "container" and lease.id != HOLDER for lease in leases)
-        first = [] if has_containers else [one for one in leases if one.id == HOLDER]  # `leave` refuses, or drops all
+        has_containers = any(lease.class_ == "container" and lease.id != SETUP for lease in leases)
+        first = [] if has_containers else [one for one in leases if one.id == SETUP]  # `leave` refuses, or drops all
         _release(first)
         try:
             daemon.leave(options.drop_leases, options.timeout)
         except RingIpamError as error:
             for lease in () if isinstance(error, RequestTimeoutError) else first:
                 with suppress(RingIpamError):
-                    daemon.claim(HOLDER, lease.interface)
+                    daemon.claim(SETUP, lease.interface)
             raise RequestError(f"nothing was removed, as this host has not left the ring: {error.message}") from None
 
 

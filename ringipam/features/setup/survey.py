@@ -100,7 +100,7 @@ class Survey:
         with ThreadPoolExecutor(THREADS_MAX) as pool:
             ways = list(pool.map(checks.measure, (answer.endpoint for answer in self._answers)))
         for answer, way in zip(self._answers, ways, strict=True):
-            packets = f"packets of {way.packet_bytes} bytes pass" if way.packet_bytes else "no answer to pings"
+            packets = f"it answers pings of {way.packet_bytes} bytes" if way.packet_bytes else "no answer to pings"
             clock = "not known" if way.clock_ahead_s is None else f"differs by {abs(way.clock_ahead_s):.1f} s"
             self._dialogue.say(f"{answer.endpoint}: {_text(answer)}; {packets}; clock {clock}")
             self._dialogue.warn(way.warnings(answer.endpoint))

@@ -23,6 +23,7 @@ from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Le
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
+from ringipam.runtimes.docker.subnets import NamedSubnets
 from ringipam.runtimes.docker.unanswered import UnansweredReleases
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.server.questions import planned_pool, planned_pools, preferred, ranges, recovered_leases, release
@@ -61,6 +62,7 @@ class Driver:
         """Ids of the blocks from which no address was requested yet."""
         self.named: set[Cidr] = set()
         """Subnets that a network has named. If one is a block too, both networks have one gateway."""
+        self.subnets = NamedSubnets(asker)
         self._offers = Counter[Cidr]()
         """How often Docker has got the subnet of a pool of the plan, since it last took or released that."""
         self.gateways: dict[Gateway, float] = {}
@@ -80,7 +82,9 @@ class Driver:
         """Call this before the first call of Docker, which may still repeat releases from before."""
         self._repeats_until_s = trio.current_time() + REPEAT_S
         with suppress(RingIpamError):  # the daemon also starts with a failing disk
-            self._earlier = {lease.at: lease.lease for lease in await self.leases.of()}
+            leases = await self.leases.of()
+            self._earlier = {lease.at: lease.lease for lease in leases}
+            self.subnets.add(lease.block for lease in leases if lease.role == ENDPOINT and not is_in_block(lease))
 
     # ── pools ────────────────────────────────────────────────────────────────────────────────────
 
@@ -139,6 +143,7 @@ class Driver:
         """Release the lease of a block. A pool whose subnet was named by the user has no lease."""
         pool = parse_pool_id(pool_id)
         del self._offers[pool.subnet]
+        self.subnets.discard(pool.subnet)
         if pool.block is not None:
             self.unused_blocks.discard(pool.block[0])
             await release(self._asker, *pool.block)
@@ -149,6 +154,7 @@ class Driver:
         """Lease an address for a container or a gateway, or an auxiliary address. Returns `ADDRESS/LEN`."""
         pool = parse_pool_id(pool_id)
         address = _inside(pool, wanted) if wanted else None
+        self.subnets.add([pool.subnet] if pool.block is None else [])
         if pool.block is not None:
             self.unused_blocks.discard(pool.block[0])
         elif self.parents is not None and gateway:

@@ -62,8 +62,9 @@ async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search
         server = Server()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.serve, [Endpoint(listener, Plugin(driver).handle)])
+            nursery.start_soon(driver.subnets.watch)
             if config.docker_api != NONE:
                 nursery.start_soon(reconciler.run)
-            yield reconciler.notices
+            yield lambda: [*reconciler.notices(), *driver.subnets.notices()]
             await server.drain(DRAIN_S)
             nursery.cancel_scope.cancel()

@@ -172,3 +172,18 @@ def test_a_container_keeps_its_route_when_a_pool_of_devices_is_laid_over_it() ->
     world.run_for(5_000)
 
     assert f"{lease.address}/32" in [str(one.prefix) for one in ask(world, "h2", FindRoutes(near=near)).others]
+
+
+def test_the_firewall_stays_closed_for_the_hosts_network_and_devices_but_not_for_a_virtual_address() -> None:
+    world = World(hosts=2, address_range="10.0.0.0/22", init="consensus=2")
+    ask(world, "h1", Allocate("c1", None, 5_000))
+    plan = Plan({"printers": Pool("10.0.1.0/30", managed=False)}, {"web": Group(("10.0.1.3/32",), mode="available")})
+    ask(world, "h1", Apply(plan))
+    world.run_for(5_000)
+
+    def unrouted(*near: str) -> list[str]:
+        return list(map(str, ask(world, "h1", FindRoutes(near=tuple(map(parse_cidr, near)))).unrouted))
+
+    assert unrouted() == ["10.0.1.0/31", "10.0.1.2/32"]
+    assert unrouted("10.0.2.0/24") == ["10.0.1.0/31", "10.0.1.2/32", "10.0.2.0/24"]
+    assert unrouted("10.0.0.0/16") == ["10.0.1.0/30"], "containers inside the hosts' network are routed"

@@ -170,3 +170,26 @@ def test_the_file_of_docker_keeps_all_else_and_the_operators_bridge_is_left_alon
     left = {"dns": ["198.51.100.1", "198.51.100.2"], "bip": "172.17.0.1/16"}  # no Docker has run with that yet
     assert json.loads(host.enter("cat", CONFIG)) == json.loads(mine[1:]) | left
     assert host.enter("ls", "/etc/docker").split() == ["daemon.json"]
+
+
+@pytest.mark.parametrize("lab", [2], indirect=True)
+def test_an_internal_network_stays_closed_to_other_hosts_and_has_no_names_there(lab: DockerLab) -> None:
+    h1, h2 = lab.hosts
+    for host in lab.hosts:
+        host.start_docker(is_plain=True)
+        host.import_image()
+        host.network("front")
+    h2.network("back", "--internal")
+    far, closed = h1.container("far", "front"), h2.container("db", "back")
+    web = h2.container("web", "front")
+    h2.docker("network", "connect", "back", "web")
+    speak(str(h2.socket), "POST", "/v1/leases", b'{"id": "setup"}')
+
+    until("an ordinary network is open", lambda: pings(h1, "far", web))
+    until("its containers have names", lambda: web in dig(h1.enter, "web.weave.local"))
+
+    assert not pings(h1, "far", closed)
+    assert not pings(h2, "db", far)
+    assert h2.address("web", "back") not in dig(h1.enter, "web.weave.local")
+    for name in "db", "setup":
+        assert "NXDOMAIN" in dig(h1.enter, f"{name}.weave.local")

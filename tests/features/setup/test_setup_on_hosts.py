@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from installations import Installation, refusal, result
 from lab import Lab, run, until
+from rulesets import drop_foreign_addresses
 
 from ringipam.features import FEATURES
 from ringipam.features.setup.checks import measure
@@ -73,7 +74,7 @@ def test_a_first_host_a_second_one_on_a_terminal_and_back(make: Make) -> None:
         terminal.answer("Serve a page", "")
     terminal.answer("continue?", "y")
     assert terminal.end() == 0, terminal.screen
-    assert "h1 has a ring for 10.64.0.0/12; packets of 1500 bytes pass; clock differs by" in terminal.screen
+    assert "h1 has a ring for 10.64.0.0/12; it answers pings of 1500 bytes; clock differs by" in terminal.screen
     assert terminal.screen.endswith("/12\r\n")
     assert password not in terminal.screen
     assert h2.status()["cluster"] == first["cluster"]
@@ -262,3 +263,19 @@ def test_the_settings_that_all_hosts_need_hold_for_the_first_address(make: Make)
     h2.json("uninstall", "--no-leave")
     h2.json("setup", "--use-data")
     assert tomllib.loads(h2.files()[CONFIG].decode())["exclude"] == ["10.9.0.0/29", "10.9.0.8/30"]
+
+
+@pytest.mark.feature("routes")
+def test_a_joining_host_names_a_switch_that_drops_foreign_addresses(make: Make) -> None:
+    lab, (h1, h2) = make(2)
+    assert h1.json("setup", "--password-file", "/mnt/password")["paths"] == []
+    before = h2.shell("ip -4 address")
+    joined = h2.json("setup", h1.address, "--password-file", "/mnt/password")
+    assert joined["paths"] == [{"host": "h1", "result": "ok", "detail": ""}]
+
+    drop_foreign_addresses(lab)
+    joined = h2.json("setup", h1.address, "--password-file", "/mnt/password")
+
+    assert [(one["host"], one["result"]) for one in joined["paths"]] == [("h1", "failed")]
+    assert any("a cloud or a switch drops foreign addresses" in one for one in joined["warnings"])
+    assert h2.shell("ip -4 address") == before

@@ -1,0 +1,32 @@
+"""What the firewalls of a host are to let pass. `firewall.py` says it to iptables, and `nftables.py` to nftables."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from ringipam.model.address import Cidr
+
+
+class Opening(NamedTuple):
+    """Packets between containers and hosts pass on `devices`, and containers keep their source address.
+
+    A container is an address in `ranges`, but not in `unrouted`.
+    """
+
+    port: int
+    """The daemon's port. Each daemon of a host has its own rules, named after its port."""
+    ranges: Sequence[Cidr]
+    hosts: Sequence[Cidr] = ()
+    devices: Sequence[str] = ()
+    """The interfaces that lead to other hosts. Without any, only a policy of DROP is overridden."""
+    unrouted: Sequence[Cidr] = ()
+    """The parts of the ranges in which other things than containers are, such as the hosts' own network."""
+    emptied: Sequence[int] = ()
+    """The families whose ranges are all retired."""
+
+    def of_family(self, family: int) -> Opening:
+        def only(prefixes: Sequence[Cidr]) -> list[Cidr]:
+            return [prefix for prefix in prefixes if prefix.family == family]
+
+        return self._replace(ranges=only(self.ranges), hosts=only(self.hosts), unrouted=only(self.unrouted))

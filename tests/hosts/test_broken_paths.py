@@ -1,0 +1,64 @@
+"""`status` and `routes` say so if containers cannot reach each other, and only then."""
+
+from __future__ import annotations
+
+import json
+import shutil
+
+import pytest
+from lab import RINGIPAM, Host, entering, run, until
+from reaching import RANGES, connect, lease
+from rulesets import drop_foreign_addresses
+
+from ringipam.model.paths import FOREIGN_ADDRESSES
+
+pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
+
+
+def results(host: Host) -> dict[str, str]:
+    """Result → its detail, for IPv4."""
+    found = json.loads(run(*host.inside, *RINGIPAM, "routes", "--json", "--socket", str(host.socket)))["tests"]
+    return {one["result"]: one["detail"] for one in found if ":" not in one["target"]}
+
+
+def test_status_warns_if_no_host_has_a_route(make_lab) -> None:
+    lab = make_lab(2)
+    script = "ip address add 192.168.77.254/24 dev br0; sysctl -qw net.ipv4.ip_forward=1"
+    run(*entering(lab.switch), "sh", "-ec", f"{script} net.ipv4.conf.all.send_redirects=0")
+    run(*entering(lab.switch), "sysctl", "-qw", "net.ipv4.conf.br0.send_redirects=0")
+    for host in lab.hosts:  # each reaches the other only through the router
+        script = f"ip address flush dev br0; ip address add {host.address}/32 dev br0"
+        run(*host.inside, "sh", "-ec", f"{script}; ip route add default via 192.168.77.254 dev br0 onlink")
+    lab.launch_all()
+    lab.hosts[0].cli("prime")
+
+    (warning,) = until("it warns", lambda: [one for one in lab.hosts[0].view("status")["warnings"] if "route" in one])
+
+    assert warning.startswith("no routes lead to containers on h2")
+    assert "--routes off" in warning
+
+
+def test_routes_tests_only_what_is_routed_and_running_and_names_a_cloud(make_lab) -> None:
+    lab = make_lab(2, *RANGES)
+    first, second = lab.hosts
+    for host in lab.hosts:
+        run(*host.inside, "sysctl", "-qw", "net.ipv4.ip_forward=1")
+    lab.launch_all()
+    connect(first, lease(first, "web"))
+    (first.directory / "plan").write_text('[pool.lan]\ncidr = "10.40.7.0/24"\nannounce = ["arp"]\n')
+    first.cli("apply", str(first.directory / "plan"), "--yes")
+    second.allocate("setup")
+    until("it has the pool", lambda: second.view("routes")["unrouted"])
+    second.cli("allocate", "on-macvlan", "--pool", "lan")
+    assert results(first) == {"not tested": "no container of h2 is known"}
+
+    second.allocate("has-ended")
+    ended = {"not tested": "packets get to 192.168.77.2, which knows no running container there"}
+    until("an address without a container is no failure", lambda: results(first) == ended, 40)
+
+    connect(second, lease(second, "db"))
+    until("a container is reached", lambda: "ok" in results(first))
+
+    drop_foreign_addresses(lab)
+    run(*first.inside, "iptables", "-w", "-t", "nat", "-A", "POSTROUTING", "-s", RANGES[0], "-j", "MASQUERADE")
+    assert FOREIGN_ADDRESSES in results(first)["failed"]
