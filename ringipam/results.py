@@ -456,7 +456,7 @@ class RoutesDict(TypedDict):
     problems: list[str]
     """What the daemon cannot change on its host, and what to do."""
     unrouted: list[str]
-    """The parts of the ranges in which no containers are behind a host."""
+    """The parts of the ranges that are not routed to containers."""
 
 
 class SharedTokenDict(TypedDict):

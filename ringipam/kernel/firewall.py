@@ -2,8 +2,8 @@
 
 Between hosts: Docker drops packets that other hosts forward to its containers. Docker and CNI plugins also replace the
 source address of packets that leave a host. So we call a chain before their rules, but behind those of policy engines,
-which keep containers apart on purpose. Our chain begins by calling the one in which Docker closes its `--internal`
-networks.
+which keep containers apart on purpose. Before we accept a packet, we show it to the chain in which Docker closes its
+`--internal` networks.
 
 To and from the outside: Docker and ufw set the policy of FORWARD to DROP. Then we call a second chain at the end of
 FORWARD, for the containers of `cni install` and `podman create`. It overrides the policy, and no rule.
@@ -38,7 +38,7 @@ ROUTED = "veth+"
 INSTALLED = ROUTED, "ringipam0"
 """The interfaces of the networks of `cni install`."""
 CONNECTED = *INSTALLED, "podman+"
-"""Those, and the bridges of `podman create`. Podman's other networks have no addresses of the cluster."""
+"""The interfaces of `cni install`, and the bridges of `podman create`."""
 NEIGHBOURS = ROUTED, "docker0", "podman+", "cni-podman+", "nerdctl+"
 """Interfaces of other networks of containers. Only the policy may keep their unpublished ports closed."""
 ENGINE = re.compile(r" -[jg] (KUBE-|cali-|CILIUM|WEAVE|ANTREA|AZURE-NPM|OVN-|NFQUEUE)| -[io] weave ")
@@ -86,7 +86,7 @@ def change_hosts(opening: Opening, written: Written) -> int:
     for program, wanted in _families(opening):
         for table in HOOKS:
             old = written.get((program, table), {})
-            separations = [chain for chain in SEPARATIONS if f"-j {chain}" in old.get(first, ())]
+            separations = [chain for chain in SEPARATIONS if chain in map(_target, old.get(f"{first}-TO", ()))]
             if first in old and old != old | (new := _between_hosts(first, table, wanted, separations)):
                 del written[program, table]
                 _restore(program, table, _definitions(new))
@@ -139,7 +139,7 @@ def _between_hosts(name: str, table: str, wanted: Opening, separations: Iterable
     names = [json.dumps(device, ensure_ascii=False) for device in wanted.devices]  # they may contain quotes
     arriving, leaving = ([f"{way} {device}" for device in names] for way in ("-i", "-o"))
     ways = {"filter": arriving + leaving, "raw": arriving, "nat": []}[table]
-    hosts = wanted.hosts if ways else ()
+    hosts, accepting = wanted.hosts if ways else (), (*separations, "ACCEPT")
     more = {
         "filter": [f"-i {ROUTED} -o {ROUTED}"],
         "raw": [],
@@ -148,15 +148,14 @@ def _between_hosts(name: str, table: str, wanted: Opening, separations: Iterable
     }[table]
     return {
         name: [
-            *(f"-j {chain}" for chain in separations),
             *(f"-s {host} {way} -j {name}-TO" for way in ways for host in hosts),
             *(f"-s {part} -j RETURN" for part in wanted.unrouted),
             *(f"-s {one} {way} -j {name}-TO" for way in (*ways, *more) for one in wanted.ranges),
         ],
         f"{name}-TO": [
-            *(f"-d {host} -j ACCEPT" for host in hosts),
+            *(f"-d {host} -j {target}" for host in hosts for target in accepting),
             *(f"-d {part} -j RETURN" for part in wanted.unrouted),
-            *(f"-d {one} -j ACCEPT" for one in wanted.ranges),
+            *(f"-d {one} -j {target}" for one in wanted.ranges for target in accepting),
         ],
     }
 

@@ -62,8 +62,8 @@ def with_checksum(message: bytes, header: bytes = b"") -> bytes:
     return message[:2] + checksum.to_bytes(2) + message[4:]
 
 
-def ping_all(source: int, pings: Collection[Ping]) -> dict[Ping, Reply]:
-    """Return the replies that arrive within 1.5 s. Raises OSError without the right to open raw sockets."""
+def ping_all(source: int, pings: Collection[Ping], longer_s: float = 0.0) -> dict[Ping, Reply]:
+    """Return the replies that arrive within 1.5 s and `longer_s`. Raises OSError without the right to raw sockets."""
     family, identifier = family_of(source), int.from_bytes(os.urandom(2))
     level, hops = HOPS[family]
     waiting, found = dict(enumerate(pings)), {}
@@ -88,6 +88,7 @@ def ping_all(source: int, pings: Collection[Ping]) -> dict[Ping, Reply]:
                     opened.sendto(icmp_packet(ECHO[family], identifier, number, data), (address_text(ping.target), 0))
                 receive(0.001)  # before the buffer is full
             receive(WAIT_S)
+        receive(longer_s)
     return found
 
 

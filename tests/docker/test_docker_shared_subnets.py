@@ -26,7 +26,6 @@ def test_the_warning_has_the_command_that_ends_it() -> None:
         host.docker("network", "rm", "gone")
         (warning,) = warnings(host)
         assert warning in host.log
-        host.container("c1", "shared")
         host.stop_ringipam()
         host.start_ringipam()
         until("it warns again after a restart", lambda: warning in warnings(host))

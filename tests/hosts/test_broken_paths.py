@@ -52,7 +52,10 @@ def test_routes_tests_only_what_is_routed_and_running_and_names_a_cloud(make_lab
     second.cli("allocate", "on-macvlan", "--pool", "lan")
     assert results(first) == {"not tested": "no container of h2 is known"}
 
-    second.allocate("has-ended")
+    address = second.allocate("has-ended").partition("/")[0]
+    script = f"ip link add dk0 up type bridge; ip route add {address} dev dk0"
+    run(*second.inside, "sh", "-ec", script)
+    second.start_container(bridge="dk0")
     ended = {"not tested": "packets get to 192.168.77.2, which knows no running container there"}
     until("an address without a container is no failure", lambda: results(first) == ended, 40)
 

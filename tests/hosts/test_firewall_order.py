@@ -146,4 +146,5 @@ def test_the_chain_that_closes_dockers_internal_networks_decides_before_our_rule
     rules.add("-A", DOCKER)
     rules.add("-A", [f"-j {chain}"], "DOCKER-FORWARD")
 
-    assert rules.look("RINGIPAM-6783")[0] == f"-j {chain}"
+    assert rules.look("RINGIPAM-6783-TO") == [f"-d {RANGE} -j {chain}", f"-d {RANGE} -j ACCEPT"]
+    assert chain not in str(rules.look("RINGIPAM-6783")), "other packets meet DOCKER-USER first"

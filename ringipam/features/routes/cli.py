@@ -64,14 +64,17 @@ def _routes(options: Namespace) -> None:
 
 
 def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
-    from ringipam.features.routes.reach import check_hosts
+    from ringipam.features.routes.reach import Routing, check_hosts
 
     status = daemon.status()
     here, ranges = status["peer"]["name"], [parse_cidr(one["range"]) for one in status["ranges"]]
     others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in ("left", "removed")} - {here}
     progress.waits_for("test packets between the containers of this host and those of the others")
     unrouted = list(map(parse_cidr, found.get("unrouted", ())))  # a daemon of release 0.4 does not say it
-    return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), ranges, unrouted) if others else []
+    shown = found["routes"] if found["mode"] == "direct" else ()
+    problems = {(one["host"], parse_cidr(one["prefix"]).family): one["problem"] for one in shown}
+    routing = Routing(ranges, unrouted, problems)
+    return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), routing) if others else []
 
 
 def _way(shown: dict[str, str]) -> str:

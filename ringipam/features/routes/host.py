@@ -166,8 +166,8 @@ class RouteKeeper:
         due_s = trio.current_time() - MISSING_S
         if hosts := names_text(sorted(host for host, since_s in self._missing_since_s.items() if since_s <= due_s)):
             found.append(
-                f"no routes lead to containers on {hosts}: see `ringipam routes`. If this host needs none, start it"
-                " with --routes off. It then keeps no routes to any host, and opens no firewall for containers"
+                f"no routes lead to containers on {hosts}: see `ringipam routes`. If the hosts need no routes, start"
+                " all of them with --routes off. They then keep no routes, and open no firewall for containers"
             )
         return found
 

@@ -30,6 +30,9 @@ from ringipam.model.paths import FOREIGN_ADDRESSES
 
 TARGETS_MAX = 3
 """How many containers of a host are tried. Some may have ended, or ignore pings."""
+SOURCES_MAX = 2
+NEIGHBOUR_S = 2.0
+"""The further wait for the first answers. A host looks for 3 s on a bridge before it says that nobody is there."""
 SIZES = (9_000, 1_500, 1_480, 1_450, 1_420, 1_400, 1_380, 1_340, 1_280)
 """Common limits of networks and tunnels."""
 HOPS_MAX = 6
@@ -45,21 +48,32 @@ class Tested(NamedTuple):
     detail: str
 
 
+class Routing(NamedTuple):
+    """What the daemon says of its routes."""
+
+    ranges: Collection[Cidr]
+    unrouted: Collection[Cidr]
+    problems: Mapping[tuple[str, int], str]
+    """Host and family → why its routes are missing, or "" if they lead straight to it."""
+
+
 class _Container(NamedTuple):
     namespace: Path
     address: int
     mtu: int
 
 
-def check_hosts(
-    here: str, others: Collection[str], leases: Iterable[Lease], ranges: Collection[Cidr], unrouted: Collection[Cidr]
-) -> list[Tested]:
-    """Test each other host, once for each family in which both hosts have containers outside `unrouted`."""
+def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], routing: Routing) -> list[Tested]:
+    """Test each other host, once for each family in which both hosts have routed containers."""
     held: dict[str, list[Lease]] = {}
     lent: dict[str, list[Range]] = {}  # blocks in which only the engine knows its containers
     # A runtime's newest containers are the most likely ones to be running.
     for lease in sorted(leases, key=lambda lease: (bool(lease.via), lease.lease), reverse=True):
-        if lease.id == SETUP or lease.id.startswith(GATEWAY) or any(lease.at in part.range for part in unrouted):
+        if (
+            lease.id == SETUP
+            or lease.id.startswith(GATEWAY)
+            or any(lease.at in part.range for part in routing.unrouted)
+        ):
             continue
         if lease.class_ in ("container", STATIC):
             held.setdefault(lease.host, []).append(lease)
@@ -71,9 +85,8 @@ def check_hosts(
     try:
         with Netlink() as netlink:
             for family in sorted({family_of(one.start) for one in own}):
-                targets = {host: ats for host in held if (ats := _targets(held[host], family))}
-                if targets and (source := _find_container(netlink, own, next(iter(targets.values()))[0])):
-                    found += _check(netlink, source, targets, ranges)
+                if targets := {host: ats for host in held if (ats := _targets(held[host], family))}:
+                    found += _check_family(netlink, own, targets, routing)
         why = "it needs root, and a container on this host with a route to the others"
     except OSError as error:
         why = f"cannot send from a container: {error.strerror}"
@@ -94,32 +107,47 @@ def _targets(leases: Iterable[Lease], family: int) -> list[int]:
     return list(islice(filter(None, chain(*zip_longest(*subnets.values()))), TARGETS_MAX))
 
 
-def _find_container(netlink: Netlink, leased: Collection[Range], target: int) -> _Container | None:
-    """Return a container of this host that sends to `target` from a leased address."""
+def _check_family(
+    netlink: Netlink, leased: Collection[Range], targets: Mapping[str, list[int]], routing: Routing
+) -> list[Tested]:
+    """If all fails, try a container of another network: the first one may be in an internal network."""
+    first: list[Tested] = []
+    for source in islice(_find_containers(netlink, leased, next(iter(targets.values()))[0]), SOURCES_MAX):
+        found = list(_check(netlink, source, targets, routing))
+        if any(one.result != "failed" for one in found):
+            return found
+        first = first or found
+    return first
+
+
+def _find_containers(netlink: Netlink, leased: Collection[Range], target: int) -> Iterator[_Container]:
+    """Yield containers of this host that send to `target` from a leased address, one for each gateway."""
+    gateways = set()
     for namespace in connected_namespaces(netlink):
         with suppress(FileNotFoundError), inside(namespace, Netlink) as within:
             way = way_to(within, target)
-            if way is not None and way.source is not None and any(way.source in one for one in leased):
+            if way and way.source and way.gateway not in gateways and any(way.source in one for one in leased):
+                gateways.add(way.gateway)
                 mtu = next((link.mtu for link in links(within) if link.number == way.device), min(SIZES))
-                return _Container(namespace, way.source, min(mtu, max(SIZES)))
-    return None
+                yield _Container(namespace, way.source, min(mtu, max(SIZES)))
 
 
 def _check(
-    netlink: Netlink, source: _Container, targets: Mapping[str, list[int]], ranges: Collection[Cidr]
+    netlink: Netlink, source: _Container, targets: Mapping[str, list[int]], routing: Routing
 ) -> Iterator[Tested]:
-    def send(pings: Iterable[Ping]) -> dict[Ping, Reply]:
-        return inside(source.namespace, partial(ping_all, source.address, list(pings)))
+    def send(pings: Iterable[Ping], longer_s: float = 0.0) -> dict[Ping, Reply]:
+        return inside(source.namespace, partial(ping_all, source.address, list(pings), longer_s))
 
     def tested(host: str, target: int, result: str, detail: str) -> Tested:
         return Tested(host, address_text(source.address), address_text(target), result, detail)
 
-    replies = send(Ping(at) for ats in targets.values() for at in ats)
+    replies = send((Ping(at) for ats in targets.values() for at in ats), NEIGHBOUR_S)
     reached = {host: at for host, ats in targets.items() for at in ats if _is_answered(replies, Ping(at))}
-    # A host that says "unreachable" for an address has no container there.
-    own = {one.address for one in addresses(netlink)}
+    # With no router in between, only the other host can say "unreachable". It has no container at that address.
+    own, family = {one.address for one in addresses(netlink)}, family_of(source.address)
     errors = {ping.target for ping, reply in replies.items() if reply.outcome is Outcome.UNREACHABLE}
-    unused = {at for at in errors if replies[Ping(at)].sender not in own}
+    direct = (at for host, ats in targets.items() if routing.problems.get((host, family)) == "" for at in ats)
+    unused = {at for at in direct if at in errors and replies[Ping(at)].sender not in own}
     running = {host: [at for at in ats if at not in unused] for host, ats in targets.items() if host not in reached}
     missed = {host: ats[0] for host, ats in running.items() if ats}
     for host in running.keys() - missed.keys():
@@ -145,7 +173,8 @@ def _check(
     for host, target in missed.items():
         detail = (
             _not_forwarded(source, target)
-            or _taken_by_rule(netlink, main, source.address, target, ranges)
+            or routing.problems.get((host, family))
+            or _taken_by_rule(netlink, main, source.address, target, routing.ranges)
             or _lost_here(netlink, target, replies)
             or _lost_later(netlink, host, target, replies)
         )

@@ -65,7 +65,7 @@ class RoutesReport(Report):
     mode: RouteMode
     routes: list[RouteReport]
     problems: Annotated[list[str], about("What the daemon cannot change on its host, and what to do.")]
-    unrouted: Annotated[list[str], about("The parts of the ranges in which no containers are behind a host.")]
+    unrouted: Annotated[list[str], about("The parts of the ranges that are not routed to containers.")]
 
 
 @served("GET /v1/routes", "routes", "read", daemon=True, method=True)

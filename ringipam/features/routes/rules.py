@@ -17,6 +17,7 @@ from ringipam.core.wire.members import Member
 from ringipam.features.routes.prefixes import Stretch, fewest_prefixes
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
 from ringipam.model.address import Cidr, Range, prefixes_of
+from ringipam.model.lease import is_gateway_id
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -99,19 +100,32 @@ class NextHops(Part):
     def _leased_and_excluded(self) -> set[int]:
         """Return the addresses of holders here that are excluded, retired or among devices. Others have no route."""
         excluded, devices, retired = list(self.ranges.excluded), self._of_devices(), self.pools.retired
-        at = excluded, devices, retired, len(self.leases), self.leases.by_number.keys()[-1:]  # the newest lease
+        newest = self.leases.by_number.keys()[-1:]
+        at = excluded, self.pools.all, retired, self._near, len(self.leases), newest
         if at != self._claimed_for:
             leased = self.leases.addresses() if excluded else ()
             self._claimed = {address for address in leased if address in self.ranges.excluded}
             earlier = (lease for span in devices for lease in self.holders.leases_within(*span))
             self._claimed.update(lease.at for lease in earlier if lease.class_ == "container")
             self._claimed.update(lease.at for span in retired for lease in self.holders.leases_within(*span))
+            claimed = (lease for span in self._kept_clear() for lease in self.holders.leases_within(*span))
+            self._claimed.update(lease.at for lease in claimed if not is_gateway_id(lease.id))
             self._claimed_for = at
         return self._claimed
 
     def _of_devices(self) -> list[Range]:
         """The pools of devices that would get routes."""
-        return [one.subnet.range for one in self.pools.all.values() if not (one.managed or one.announce)]
+        return self._routed(one.subnet.range for one in self.pools.all.values() if not (one.managed or one.announce))
+
+    def _kept_clear(self) -> list[Range]:
+        """The `exclude` of the pools that get routes. Other things than containers may have these addresses."""
+        pools = (pool for pool in self.pools.all.values() if pool.managed and not pool.announce)
+        return self._routed(span for pool in pools for span in pool.excluded[: len(pool.exclude)])
+
+    def _routed(self, spans: Iterable[Range]) -> list[Range]:
+        """Leave out what lies in a network of the hosts that a range covers. Containers are on the wire there."""
+        whole = [net.range for net in self._near if any(one.range.covers(net.range) for one in self.ranges.all)]
+        return [span for span in spans if not any(network.covers(span) for network in whole)]
 
     def _of_groups(self) -> list[Range]:
         """The virtual addresses in the hosts' network. Until a group has the lease, a container may have one."""
@@ -164,7 +178,7 @@ class NextHops(Part):
     def _unrouted(self, one: Cidr, exceptions: list[Stretch]) -> list[Range]:
         """Return the parts of a range for which the firewall stays as it is. Devices are no containers, even if a route
         leads to them."""
-        devices = filter(None, map(one.range.intersect, self._of_devices()))
+        devices = filter(None, map(one.range.intersect, (*self._of_devices(), *self._kept_clear())))
         groups = [(at, at + 1) for at in self.shared.group_at]
         closed = [*difference(devices, groups), *(at[:2] for at in exceptions if not at.hop)]
         return difference(closed, [at[:2] for at in exceptions if at.hop])

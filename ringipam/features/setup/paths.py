@@ -51,7 +51,7 @@ def check_paths(daemon: Client, source: int) -> list[Path]:
 
 def _try(daemon: Client, source: int, peers: dict[str, str]) -> dict[str, Path]:
     report = daemon.routes()
-    if any(source in parse_cidr(part).range for part in report["unrouted"]):
+    if any(source in parse_cidr(part).range for part in report.get("unrouted", ())):  # 0.4 does not say it
         return {host: Path(host, "not tested", "the first address lies in a network without routes") for host in peers}
     routes = {one["host"]: one for one in report["routes"] if parse_cidr(one["prefix"]).family == family_of(source)}
     found: dict[str, Path] = {}
@@ -103,4 +103,4 @@ def tell(dialogue: Dialogue, paths: list[Path]) -> None:
         elif result == "failed":
             dialogue.warn([f"containers of this host will not reach those of {hosts}: {detail}"])
         else:
-            dialogue.say(f"the way of containers to {hosts} was not tested: {detail}")
+            dialogue.say(f"the path to containers on {hosts} was not tested: {detail}")

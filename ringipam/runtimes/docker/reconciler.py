@@ -64,6 +64,7 @@ class Reconciler:
         self._problem = ""
         self._concerned = False
         """Whether Docker has answered or has leases. On a host without Docker there is no problem to report."""
+        self._has_compared = False
         self._disputed: set[str] = set()
         self._held: dict[Gateway, DockerPool] = {}
         self.other_engine_notice = ""
@@ -124,6 +125,9 @@ class Reconciler:
         snapshot = await self._look()
         self._concerned = True
         networks = Counter(subnet for network in self._ours(snapshot) for subnet in network.gateways)
+        if not self._has_compared:  # later, the driver hears of each network
+            self._has_compared = True
+            self._driver.subnets.add(networks)
         self._driver.named.update(subnet for subnet, count in networks.items() if count > 1)  # from before the start
         if self._driver.parents is not None:
             await self._driver.parents.refresh()

@@ -67,6 +67,7 @@ class NamedSubnets:
             subnet
             for subnet in sorted(found, key=lambda subnet: subnet.start)
             if not any(block.range.covers(subnet.range) for block in kept)
+            and any(one.range.covers(subnet.range) for one in all_ranges)
             and [one for one in all_ranges if one.family == subnet.family] != [subnet]
         ]
 
@@ -74,7 +75,7 @@ class NamedSubnets:
 def _warn(subnet: Cidr) -> str:
     name = "docker-" + "-".join(filter(None, str(subnet).replace(":", ".").replace("/", ".").split(".")))
     text = (
-        f"a Docker network has --subnet {subnet}, and no pool covers that. Other containers can get addresses there,"
+        f"a Docker network has --subnet {subnet}, and no pool covers it. Other containers can get addresses there,"
         " and cannot reach this network then. To keep them out, run"
         f""" `printf '[pool.{name}]\\ncidr = "{subnet}"\\n' | ringipam apply - --merge --yes`"""
     )

@@ -187,3 +187,20 @@ def test_the_firewall_stays_closed_for_the_hosts_network_and_devices_but_not_for
     assert unrouted() == ["10.0.1.0/31", "10.0.1.2/32"]
     assert unrouted("10.0.2.0/24") == ["10.0.1.0/31", "10.0.1.2/32", "10.0.2.0/24"]
     assert unrouted("10.0.0.0/16") == ["10.0.1.0/30"], "containers inside the hosts' network are routed"
+
+
+def test_a_claim_in_the_exclude_of_a_pool_is_a_container_unless_the_pool_is_the_hosts_network() -> None:
+    world = World(hosts=2, address_range="10.0.0.0/22", init="consensus=2")
+    ask(world, "h1", Allocate("c1", None, 5_000))
+    ask(world, "h1", Apply(Plan({"lan": Pool("10.0.1.0/24", exclude=("10.0.1.8/31",))})))
+    world.run_for(5_000)
+    ask(world, "h2", ClaimAddress("dns", ip("10.0.1.9"), 24, 5_000))
+
+    def unrouted(*near: str) -> list[str]:
+        networks = tuple(map(parse_cidr, near))
+        ask(world, "h2", FindRoutes((HOP,), near=networks))
+        world.run_for(2_000)
+        return list(map(str, ask(world, "h1", FindRoutes(near=networks)).unrouted))
+
+    assert unrouted() == ["10.0.1.8/32"]
+    assert unrouted("10.0.1.0/24") == ["10.0.1.0/24"]
