@@ -88,6 +88,7 @@ def _for_this_host(config: Config) -> Config:
     needs = (
         ("--dhcp", config.dhcp, "machines"),
         ("--routes", asks_for_routes, "routes"),
+        ("--tunnels", config.tunnels, "routes"),
         ("--dns", config.dns, "dns"),
         ("--http-shared-tokens", config.http_shared_tokens, "tenants"),
         ("--audit", config.audit, "tenants"),

@@ -459,6 +459,13 @@ class RoutesDict(TypedDict):
     """The parts of the ranges that are not routed to containers."""
 
 
+class SwitchedDict(TypedDict):
+    state: Literal["off", "trying", "on"]
+    changed: bool
+    warnings: list[str]
+    """The hosts that do not follow yet, or are cut off, and why."""
+
+
 class SharedTokenDict(TypedDict):
     id: str
     """Public, and part of the token."""
@@ -473,6 +480,36 @@ class SharedTokenDict(TypedDict):
 class SharedTokensDict(TypedDict):
     tokens: list[SharedTokenDict]
     """Sorted by tenant and name."""
+
+
+class TunnelHostDict(TypedDict):
+    host: str
+    endpoint: str
+    """Where this host sends its packets, as `ADDRESS:PORT`; empty if that is unknown."""
+    handshake_s: int | None
+    """The seconds since the last handshake; null if there was none."""
+    addresses: list[str]
+    """Its own addresses in the tunnel."""
+    problem: str
+    """Why there is no tunnel to it; empty if there is one."""
+
+
+class TunnelsDict(TypedDict):
+    state: Literal["off", "trying", "on"]
+    """Of the whole ring. It is `trying` while `tunnels on` tests the hosts."""
+    interface: str
+    """Empty if this host has none."""
+    backend: str
+    """`kernel` or `wireguard-go`; empty without an interface."""
+    port: int
+    """The UDP port of this host."""
+    mtu: int
+    """The largest packet that fits into the tunnels."""
+    addresses: list[str]
+    """This host's own addresses in the tunnel."""
+    problem: str
+    """Why this host has no tunnel although the ring has; otherwise empty."""
+    hosts: list[TunnelHostDict]
 
 
 class HostUsageDict(TypedDict):

@@ -271,8 +271,22 @@ class AsyncMethods:
     async def routes(self) -> results.RoutesDict:
         """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""
 
+    async def switch_tunnels(
+        self, state: Literal["on", "off"], force: bool = False, timeout: float = 30.0
+    ) -> results.SwitchedDict:
+        """Switch the tunnels of the whole ring on or off.
+
+        They are switched on only if all hosts shake hands with each other within the timeout. Otherwise it raises
+        NotReadyError, which names the hosts, and nothing changes.
+
+        :param force: Switch them on all the same. Hosts without a tunnel are then cut off.
+        :param timeout: Maximum wait in seconds."""
+
     async def tokens(self) -> results.SharedTokensDict:
         """List the shared tokens, without their secrets."""
+
+    async def tunnels(self) -> results.TunnelsDict:
+        """Show the tunnels to the other hosts. Only a daemon answers this, not a node in this process."""
 
     async def undo_batch(self, leases: Iterable[MadeLease] = [], machines: Iterable[str] = []) -> None:
         """Release up to 1,000 leases by their numbers, then remove up to 1,000 machines. What is gone is no error.
@@ -626,8 +640,22 @@ class BlockingMethods:
     def routes(self) -> results.RoutesDict:
         """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""
 
+    def switch_tunnels(
+        self, state: Literal["on", "off"], force: bool = False, timeout: float = 30.0
+    ) -> results.SwitchedDict:
+        """Switch the tunnels of the whole ring on or off.
+
+        They are switched on only if all hosts shake hands with each other within the timeout. Otherwise it raises
+        NotReadyError, which names the hosts, and nothing changes.
+
+        :param force: Switch them on all the same. Hosts without a tunnel are then cut off.
+        :param timeout: Maximum wait in seconds."""
+
     def tokens(self) -> results.SharedTokensDict:
         """List the shared tokens, without their secrets."""
+
+    def tunnels(self) -> results.TunnelsDict:
+        """Show the tunnels to the other hosts. Only a daemon answers this, not a node in this process."""
 
     def undo_batch(self, leases: Iterable[MadeLease] = [], machines: Iterable[str] = []) -> None:
         """Release up to 1,000 leases by their numbers, then remove up to 1,000 machines. What is gone is no error.
@@ -691,6 +719,7 @@ class Config(legacy.Config):
         http_read_token_file: str | PathLike[str] | None = None,
         http_shared_tokens: bool = False,
         audit: bool = False,
+        tunnels: bool = False,
         dns: bool = False,
         dns_domain: str = "ringipam.internal",
         dns_listen: str | Address = "169.254.53.53:53",
@@ -748,6 +777,8 @@ class Config(legacy.Config):
         :param dhcp: Daemon: `own` to run a DHCP server for machines, or the `dhcp-hostsdir` of a dnsmasq that runs.
         :param routes: Daemon: how containers on other hosts are reached: `direct`, `export` or `off`. Default: `direct`
             if it may change routes.
+        :param tunnels: If this host founds a ring, containers on different hosts reach each other through encrypted
+            tunnels. A host that joins follows its ring.
         :param dns: Daemon: serve the names of containers by DNS.
         :param dns_domain: Daemon: the domain of these names.
         :param dns_listen: Daemon: ADDRESS or ADDRESS:PORT of its name server. An address of 169.254.0.0/16 is put on

@@ -58,7 +58,7 @@ def add_commands(commands: Commands) -> None:
             about="how containers are connected (routed, unless the daemon has --routes off)",
             choices=("routed", "bridge"),
         ),
-        argument("--mtu", "BYTES", "the MTU of containers (that of this host's default route)", type=int),
+        argument("--mtu", "BYTES", "the MTU of containers (that of the tunnels or the default route)", type=int),
         argument("--plugins-from", "DIR", "copy missing standard plugins from here; none is ever replaced", type=Path),
         flag("--no-masquerade", "containers keep their addresses towards the outside, which needs routes back"),
         flag("--by-namespace", "pods get the pools that the address plan names for their Kubernetes namespace"),

@@ -21,13 +21,13 @@ from ringipam.model.config import OLDER_THAN_S, check_age
 from ringipam.model.lease import (
     BLOCK,
     DESCRIPTION,
-    GATEWAY,
     LASTING,
     MAC_LABEL,
     SHORT_ID_LENGTH,
     STATIC,
     Lease,
     check_id,
+    is_gateway_id,
     is_nameless,
     lasting_class,
     machine_id,
@@ -246,7 +246,7 @@ def _release(options: Namespace) -> None:
         except RequestError as error:
             options.wrong_usage(error.message)
     holder = _holder(options)
-    if options.address is None and holder.startswith(GATEWAY):
+    if options.address is None and is_gateway_id(holder):
         _check_one_gateway(with_helpers(client(options).lookup(holder)))
     try:
         released = with_helpers(client(options).release(holder, options.address))

@@ -64,6 +64,10 @@ class Settings:
     """How many other hosts have a replica of this host's leases."""
     routes: str = "off"
     """For `status`: `direct` or `export` if this host keeps routes."""
+    tunnels: bool = False
+    """A ring that this host founds has tunnels."""
+    insecure: bool = False
+    """Anybody on the network can be a member."""
     kubernetes_peers: bool = False
     kubernetes_remove_deleted: bool = False
     boot_id: str = ""

@@ -198,6 +198,12 @@ def put_on_loopback(netlink: Netlink, address: int) -> None:
     netlink.ask(NEW_ADDRESS, _body(LOOPBACK, address, 32, scope=OF_THE_HOST), CREATE | REPLACE)
 
 
+def put_own_address(netlink: Netlink, device: int, address: int) -> None:
+    """Add a single address for good. The host sends from it on this interface. Raises OSError."""
+    body = _body(device, address, 32 if family_of(address) == 4 else 128, UNCHECKED | ROUTELESS)
+    netlink.ask(NEW_ADDRESS, body, CREATE | REPLACE)
+
+
 def delete_address(netlink: Netlink, device: int, address: int, prefix_len: int) -> None:
     """Delete an address, if it is there."""
     with ignoring(errno.EADDRNOTAVAIL, errno.ENODEV, errno.ENXIO):

@@ -31,8 +31,12 @@ PREFIX = "RINGIPAM-"
 ENDS = "", "-TO"
 """Each chain that we call has a second one, for the destinations."""
 PROGRAMS = {4: "iptables", 6: "ip6tables"}
-HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING"}
-"""Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28."""
+HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING", "mangle": "FORWARD"}
+"""Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28, and in
+`mangle` only for a tunnel."""
+MASQUERADED = "-m addrtype --src-type LOCAL", "-m conntrack --ctstate DNAT"
+"""The packets that enter a tunnel with the host's address there, if they are from no container. The other end drops
+those of strangers, as their source stays."""
 ROUTED = "veth+"
 """The plugin `ptp` connects containers without a bridge, by interfaces with such names. `+` stands for any end."""
 INSTALLED = ROUTED, "ringipam0"
@@ -67,11 +71,12 @@ def admit(opening: Opening, written: Written | None = None) -> int:
     transactions = 0
     for program, wanted in _families(opening):
         for table in HOOKS:
-            if table != "filter" and not wanted.devices and written.get((program, table)) == {}:
+            is_needed = bool(wanted.devices) and (table != "mangle" or bool(wanted.tunnel))
+            if table != "filter" and not is_needed and written.get((program, table)) == {}:
                 continue
             listed = _Table(program, table)
             chains: Chains = {}
-            if wanted.devices and (table != "raw" or listed.rules):
+            if is_needed and (table != "raw" or listed.rules):
                 chains |= _between_hosts(first, table, wanted, listed.separations)
             if table == "filter" and listed.drops:
                 chains |= _past_the_policy(last, wanted.ranges, listed.docker_bridges())
@@ -136,8 +141,11 @@ def _between_hosts(name: str, table: str, wanted: Opening, separations: Iterable
 
     A host's own address can lie in an unrouted part, so each chain tests the hosts before it leaves for those parts.
     """
-    names = [json.dumps(device, ensure_ascii=False) for device in wanted.devices]  # they may contain quotes
-    arriving, leaving = ([f"{way} {device}" for device in names] for way in ("-i", "-o"))
+    arriving, leaving = _through("-i", wanted.devices), _through("-o", wanted.devices)
+    if table == "mangle":  # here, as kube-proxy accepts packets before our chain in `filter`
+        clamp = "-p tcp --tcp-flags SYN,RST SYN -j TCPMSS --clamp-mss-to-pmtu"
+        return {name: [f"{way} -j {name}-TO" for way in (*arriving, *leaving)], f"{name}-TO": [clamp]}
+    entering = [f"-o {wanted.tunnel} {test}" for test in MASQUERADED] if wanted.tunnel and table == "nat" else []
     ways = {"filter": arriving + leaving, "raw": arriving, "nat": []}[table]
     hosts, accepting = wanted.hosts if ways else (), (*separations, "ACCEPT")
     more = {
@@ -148,9 +156,13 @@ def _between_hosts(name: str, table: str, wanted: Opening, separations: Iterable
     }[table]
     return {
         name: [
+            *(f"{card} -j RETURN" for card in _through("-o" if table == "nat" else "-i", wanted.cards)),
             *(f"-s {host} {way} -j {name}-TO" for way in ways for host in hosts),
+            *(f"-s {part} {way} -j MASQUERADE" for way in entering for part in wanted.unrouted),
             *(f"-s {part} -j RETURN" for part in wanted.unrouted),
             *(f"-s {one} {way} -j {name}-TO" for way in (*ways, *more) for one in wanted.ranges),
+            *(f"-s {one} -j RETURN" for one in wanted.ranges if entering),
+            *(f"{way} -j MASQUERADE" for way in entering),
         ],
         f"{name}-TO": [
             *(f"-d {host} -j {target}" for host in hosts for target in accepting),
@@ -158,6 +170,10 @@ def _between_hosts(name: str, table: str, wanted: Opening, separations: Iterable
             *(f"-d {one} -j {target}" for one in wanted.ranges for target in accepting),
         ],
     }
+
+
+def _through(option: str, devices: Iterable[str]) -> list[str]:
+    return [f"{option} {json.dumps(device, ensure_ascii=False)}" for device in devices]  # they may contain quotes
 
 
 def _past_the_policy(name: str, inside: Sequence[Cidr], bridges: Iterable[str]) -> Chains:
@@ -186,7 +202,7 @@ class _Table:
 
     def __init__(self, program: str, name: str) -> None:
         self._program, self._name, self._hook = program, name, HOOKS[name]
-        lines = self._list(self._hook, may_fail=name == "raw")  # a kernel may lack this table
+        lines = self._list(self._hook, may_fail=name in ("raw", "mangle"))  # a kernel may lack these tables
         if name == "filter" and any(map(DOCKER_CALL.search, lines)):
             lines += self._list("DOCKER", may_fail=True)
         self.separations: list[str] = []

@@ -12,15 +12,26 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringipam.kernel.namespaces import NAMED
-from ringipam.kernel.netlink import DUMP, Netlink, WithSocket, attribute, attributes, number_in
+from ringipam.kernel.netlink import (
+    CREATE,
+    DUMP,
+    EXCLUSIVE,
+    Netlink,
+    WithSocket,
+    attribute,
+    attributes,
+    ignoring,
+    number_in,
+)
 
-NEW_LINK, GET_LINK = 16, 18
+NEW_LINK, DELETE_LINK, GET_LINK = 16, 17, 18
+NAME = 3
 MAC, MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE, PERMANENT_MAC = 1, 4, 5, 10, 18, 26, 37, 54
 KIND = 1
 """An attribute in `INFO`."""
 SETTINGS, PROMOTE_SECONDARIES = 1, 20
 """The attribute for the settings of IPv4 in `FAMILIES`, and one of them."""
-LOOPBACK, RUNNING, NOARP = 0x8, 0x40, 0x80
+UP, LOOPBACK, RUNNING, NOARP = 0x1, 0x8, 0x40, 0x80
 ETHERNET = 1
 HEAD = struct.Struct("=BxHiII")
 """struct ifinfomsg: family, type, index, flags, and which flags to change."""
@@ -55,6 +66,29 @@ def set_down(netlink: Netlink, name: str) -> None:
 def delete_link(netlink: Netlink, name: str) -> None:
     """Delete a link, and the other end of a veth. Raises OSError."""
     netlink.pyroute2("link", "del", ifname=name)
+
+
+def add_link(netlink: Netlink, name: str, kind: str) -> None:
+    """Create an interface of a kind that needs no settings, without pyroute2. Raises OSError."""
+    body = attribute(NAME, os.fsencode(name) + b"\0") + attribute(INFO, attribute(KIND, kind.encode()))
+    netlink.ask(NEW_LINK, bytes(HEAD.size) + body, CREATE | EXCLUSIVE)
+
+
+def bring_up(netlink: Netlink, index: int, mtu: int) -> None:
+    """Set an interface up with this MTU, without pyroute2. Raises OSError."""
+    netlink.ask(NEW_LINK, HEAD.pack(0, 0, index, UP, UP) + attribute(MTU, mtu))
+
+
+def remove_link(netlink: Netlink, index: int) -> None:
+    """Delete an interface if it is there, without pyroute2. Raises OSError."""
+    with ignoring(errno.ENODEV):
+        netlink.ask(DELETE_LINK, HEAD.pack(0, 0, index, 0, 0))
+
+
+def link_named(netlink: Netlink, name: str) -> Link | None:
+    with ignoring(errno.ENODEV):
+        return _read(*netlink.ask(GET_LINK, HEAD.pack(0, 0, index_of(netlink, name), 0, 0)))
+    return None
 
 
 def index_of(opened: WithSocket | socket.socket, name: str) -> int:

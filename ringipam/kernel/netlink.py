@@ -29,6 +29,7 @@ SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
 ERROR, DONE = 2, 3
 REQUEST, ACK, DUMP = 0x1, 0x4, 0x300
 REPLACE, EXCLUSIVE, CREATE = 0x100, 0x200, 0x400
+NESTED = 0x8000
 RECEIVE_BYTES = 1 << 18
 
 HEADER = struct.Struct("=IHHII")
@@ -163,14 +164,22 @@ def attribute(kind: int, value: bytes | int) -> bytes:
     return ATTRIBUTE.pack(length, kind) + value + bytes(_aligned(length) - length)
 
 
+def nested(kind: int, value: bytes) -> bytes:
+    """Return an attribute that consists of attributes."""
+    return attribute(kind | NESTED, value)
+
+
 def attributes(data: bytes, at: int) -> dict[int, bytes]:
     """Return the attributes that begin at `at`, by type."""
-    found = {}
+    return dict(each_attribute(data, at))
+
+
+def each_attribute(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the value of each attribute. In a list, all have the same type."""
     while at < len(data):
         length, kind = ATTRIBUTE.unpack_from(data, at)
-        found[kind] = data[at + ATTRIBUTE.size : at + length]
+        yield kind & ~NESTED, data[at + ATTRIBUTE.size : at + length]
         at += _aligned(length)
-    return found
 
 
 def number_in(told: dict[int, bytes], kind: int) -> int:

@@ -147,9 +147,18 @@ def firewalld_advice(ranges: Sequence[Cidr]) -> str:
 
 
 def withdraw() -> None:
-    """Remove the rules of all daemons. Raises OSError."""
+    """Remove the rules and tables of all daemons. Raises OSError."""
+    for name in own_tables():
+        output_of("nft", "delete", "table", "inet", name)
     for table in _tables():
         _change([command for chain in _chains(table, _listed(table)) for command in _deletions(chain, MARK)])
+
+
+def own_tables() -> list[str]:
+    """Return the names of the tables that daemons have made (own_table.py)."""
+    with suppress(OSError):  # there is no such program, or the kernel has no nftables
+        return re.findall(rf"^table inet ({MARK}\S+)$", output_of("nft", "list", "tables"), re.MULTILINE)
+    return []
 
 
 def _is_open(table: Table, text: str, pairs: Sequence[tuple[Cidr, Cidr | None]]) -> bool:
@@ -179,7 +188,7 @@ def _tables() -> list[Table]:
     found = []
     for family, name, text in TABLE.findall(listed):
         table = Table(family, name)
-        if any(_chains(table, text)) and not name.startswith(POLICIES):
+        if any(_chains(table, text)) and not name.startswith((*POLICIES, MARK)):
             found.append(table)
     return found
 
@@ -194,7 +203,7 @@ def _hook(table: Table, chain: str, body: str) -> str:
     if found is None:
         return ""
     kind, hook = found.groups()
-    is_like_iptables = table.family != "inet" and table.name in {*HOOKS, "mangle", "security"} and chain == hook.upper()
+    is_like_iptables = table.family != "inet" and table.name in {*HOOKS, "security"} and chain == hook.upper()
     if is_like_iptables:  # iptables would read our rules without their addresses
         return ""
     # Before routing, other tables than Docker's drop forged packets.
@@ -239,11 +248,17 @@ def _rules(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Jso
     def interfaces(**names: str) -> list[Json]:
         return [_match({"meta": {"key": key}}, name) for key, name in names.items()]
 
+    def beside(key: str, *more: str) -> list[Json]:
+        names = sorted({*wanted.cards, *more})
+        return [_match({"meta": {"key": key}}, {"set": names}, "!=")] if names else []
+
     among_containers = [*containers("saddr"), *containers("daddr"), ACCEPT]
     if hook == "postrouting":
         # A container that reaches itself by a published port needs another source address.
         # nft would list `== 0` with the operator `!`. Podman's netavark cannot parse that, and starts no container.
-        return [[_match({"&": [{"ct": {"key": "status"}}, "dnat"]}, "dnat", "!="), *among_containers]]
+        return [
+            [_match({"&": [{"ct": {"key": "status"}}, "dnat"]}, "dnat", "!="), *beside("oifname"), *among_containers]
+        ]
     pairs = [among_containers]
     if wanted.hosts:
         pairs.append([_within("saddr", wanted.hosts), *containers("daddr"), ACCEPT])
@@ -252,7 +267,7 @@ def _rules(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Jso
         return [[*interfaces(iifname=name), *pair] for name in wanted.devices for pair in pairs]
     rules = [[*interfaces(iifname=_pattern(ROUTED), oifname=_pattern(ROUTED)), *among_containers]]
     for way, other in ("iifname", "oifname"), ("oifname", "iifname"):
-        others = [_match({"meta": {"key": other}}, {"set": sorted(internal)}, "!=")] if internal else []
+        others = beside(other, *internal)
         rules += [[*interfaces(**{way: name}), *others, *pair] for name in wanted.devices for pair in pairs]
     return rules
 

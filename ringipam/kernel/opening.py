@@ -24,6 +24,10 @@ class Opening(NamedTuple):
     """The parts of the ranges in which other things than containers are, such as the hosts' own network."""
     emptied: Sequence[int] = ()
     """The families whose ranges are all retired."""
+    tunnel: str = ""
+    """The interface of the tunnels, if they are on. It is then the only one of `devices`."""
+    cards: Sequence[str] = ()
+    """With a tunnel: the interfaces over which it runs. Their packets get no exception."""
 
     def of_family(self, family: int) -> Opening:
         def only(prefixes: Sequence[Cidr]) -> list[Cidr]:

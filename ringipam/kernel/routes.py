@@ -142,11 +142,14 @@ def _read(entry: bytes) -> Route:
     return Route(Cidr(start, length), device, _gateway(told), owner, number_in(told, PRIORITY))
 
 
-def put_route(netlink: Netlink, route: Route) -> None:
+def put_route(netlink: Netlink, route: Route, *, is_tunnelled: bool = False) -> None:
     """Add a route, or replace one with the same destination and metric. Raises OSError, for example if the gateway is
-    not on a network of this host."""
+    not on a network of this host.
+
+    A route into a tunnel has the scope `universe`, as Docker refuses a subnet that overlaps one of the scope `link`.
+    """
     kind = UNICAST if route.device else UNREACHABLE
-    scope = LINK if route.device and route.gateway is None else 0
+    scope = LINK if route.device and route.gateway is None and not is_tunnelled else 0
     body = _body(route, scope, kind)
     if route.device:
         body += attribute(DEVICE, route.device)

@@ -103,6 +103,13 @@ def parse_init(text: str | None, peers: Sequence[str]) -> Init:
     raise RequestError(f"--init takes consensus=N (1 to 1000), seed=NAME,NAME,…, observer or alone, not {text!r}")
 
 
+def against_tunnels(routes: str | None, *, insecure: bool) -> str:
+    """Return the option with which a host cannot have tunnels, and why, or ""."""
+    if insecure:
+        return "--insecure, as anybody could give the hosts a key"
+    return "--routes export, as a routing daemon carries the packets unencrypted" if routes == "export" else ""
+
+
 def check_age(seconds: float) -> float:
     """Return a valid minimum age for `reconcile`, or raise RequestError."""
     return _check_up_to("an age", seconds, OLDER_THAN_S_MAX)
@@ -240,6 +247,8 @@ class Config:
     :param dhcp: Daemon: `own` to run a DHCP server for machines, or the `dhcp-hostsdir` of a dnsmasq that runs.
     :param routes: Daemon: how containers on other hosts are reached: `direct`, `export` or `off`. Default: `direct` if
         it may change routes.
+    :param tunnels: If this host founds a ring, containers on different hosts reach each other through encrypted
+        tunnels. A host that joins follows its ring.
     :param dns: Daemon: serve the names of containers by DNS.
     :param dns_domain: Daemon: the domain of these names.
     :param dns_listen: Daemon: ADDRESS or ADDRESS:PORT of its name server. An address of 169.254.0.0/16 is put on `lo`.
@@ -288,6 +297,7 @@ class Config:
     voter: bool = False
     dhcp: str | None = None
     routes: str | None = None
+    tunnels: bool = field(default=False, kw_only=True)
     dns: bool = field(default=False, kw_only=True)
     dns_domain: str = field(default="ringipam.internal", kw_only=True)
     dns_listen: str = field(default=f"{DNS_ADDRESS}:53", kw_only=True)
@@ -331,6 +341,8 @@ class Config:
             raise RequestError(f"--dhcp is {DHCP_OWN}, or the absolute path of a directory, not {self.dhcp!r}")
         if self.routes not in (None, *ROUTES):
             raise RequestError(f"--routes is {', '.join(ROUTES[:-1])} or {ROUTES[-1]}, not {self.routes!r}")
+        if self.tunnels and (why := against_tunnels(self.routes, insecure=self.insecure)):
+            raise RequestError(f"--tunnels cannot be used with {why}")
         _check_up_to("quarantine_s", self.quarantine_s)
         _check_up_to("--reap-after", self.reap_after_s)
 

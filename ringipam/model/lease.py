@@ -35,6 +35,8 @@ BLOCK = "block"
 """The class of a lease that holds its whole subnet."""
 GATEWAY = "gateway:"
 """Ids of the gateways of container networks start with it."""
+TUNNEL = f"{GATEWAY}tunnel"
+"""The id and the `via` of a host's addresses in the tunnels. Since release 0.3, no user can have an id like that."""
 SPARE = "spare:"
 """Ids of the spare addresses of a host start with it (features/spares/rules.py)."""
 RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "active", "unmanaged", "unallocated"
@@ -340,6 +342,15 @@ def spare_pool(holder: str) -> str:
 def is_configured_spare(lease: Lease) -> bool:
     """Whether a lease is a spare address that may be on an interface."""
     return bool(spare_pool(lease.id)) and lease.state in (RESERVED, STANDBY, ACTIVE)
+
+
+def is_tunnel_address(lease: Lease) -> bool:
+    return lease.id == TUNNEL == lease.via
+
+
+def is_on_an_interface(lease: Lease) -> bool:
+    """Whether the daemon puts the address on an interface. Only the daemon ends the lease, once it has taken it off."""
+    return is_configured_spare(lease) or is_tunnel_address(lease)
 
 
 def group_id(name: str) -> str:

@@ -1,5 +1,3 @@
 """What `setup` and `routes` say if the hosts reach each other, and the packets of containers vanish."""
 
-FOREIGN_ADDRESSES = (
-    "Probably a cloud or a switch drops foreign addresses: see docs/operations/unreachable-containers.md"
-)
+FOREIGN_ADDRESSES = "Probably a cloud or a switch drops foreign addresses: run `ringipam tunnels on`"

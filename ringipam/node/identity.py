@@ -66,6 +66,8 @@ def settings(
         verify=config.on_restart == "verify",
         copies=config.copies,
         routes=config.routes or "off",
+        tunnels=config.tunnels,
+        insecure=config.insecure,
         kubernetes_peers=config.kubernetes_peers,
         kubernetes_remove_deleted=config.kubernetes_remove_deleted,
         boot_id=boot_id,

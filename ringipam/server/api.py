@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property
 from http import HTTPStatus
@@ -19,7 +19,7 @@ from ringipam.api.views import ShowUsage
 from ringipam.errors import ForbiddenError, RequestError, RingIpamError
 from ringipam.kernel.shortage import SHORTAGES, refusal
 from ringipam.server import openapi, v1, weave
-from ringipam.server.callers import TRUSTED, Call, Caller
+from ringipam.server.callers import TRUSTED, Call, Caller, Hooks
 from ringipam.server.http import TEXT, Request, Response
 from ringipam.server.metrics import CONTENT_TYPE, Metrics
 from ringipam.server.questions import status_of
@@ -61,11 +61,9 @@ class _Reader:
 class Api:
     """The API with all its routes. `handle` never raises an error."""
 
-    def __init__(
-        self, asker: Asker, version: str, more: Sequence[Route] = (), record: Callable[[Call], None] | None = None
-    ) -> None:
+    def __init__(self, asker: Asker, version: str, more: Sequence[Route] = (), hooks: Hooks | None = None) -> None:
         self._asker = asker
-        self._record = record
+        self._record, self._further_metrics = (hooks.record, hooks.metrics) if hooks else (None, [])
         self._metrics = Metrics()
         self.routes = (*v1.routes(), *weave.ROUTES, *self._own_routes(), *more)
         self._router = Router(self.routes)
@@ -135,7 +133,8 @@ class Api:
     async def _scrape(self, asker: Asker, arguments: Arguments) -> Response:
         status = await status_of(asker)
         usage = as_json(await asker.ask(ShowUsage(is_local=True)))
-        return Response(HTTPStatus.OK, self._metrics.render(status, usage), CONTENT_TYPE)
+        more = (metric for collect in self._further_metrics for metric in collect())
+        return Response(HTTPStatus.OK, self._metrics.render(status, usage, more), CONTENT_TYPE)
 
     async def _describe(self, asker: Asker, arguments: Arguments) -> Response:
         return self._document

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from msgspec import Struct
+from prometheus_client import Metric
 
 from ringipam.api.request import Permission
 from ringipam.errors import RingIpamError
@@ -62,3 +63,5 @@ class Hooks:
     """Called for each request of a known caller to a route, also if it was refused."""
     count_unauthorized: Callable[[], None] = lambda: None
     """Called for each answer 401."""
+    metrics: list[Callable[[], Iterable[Metric]]] = field(default_factory=list)
+    """Functions that return further metrics."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, get_args
 
 from prometheus_client import Metric, generate_latest
@@ -33,9 +33,10 @@ class Metrics:
             self._allocations[bisect_left(LATENCY_BOUNDS_S, elapsed_s)] += 1
             self._allocations_s += elapsed_s
 
-    def render(self, status: Mapping[str, Any], usage: Mapping[str, Any]) -> bytes:
+    def render(self, status: Mapping[str, Any], usage: Mapping[str, Any], more: Iterable[Metric] = ()) -> bytes:
         """Return the page for Prometheus, with the request counts, the node's status and the use of pools."""
-        return generate_latest(_Page([*self._counts(), *_figures(status), *_pools(status["peer"]["name"], usage)]))
+        own = *self._counts(), *_figures(status), *_pools(status["peer"]["name"], usage)
+        return generate_latest(_Page([*own, *more]))
 
     def _counts(self) -> Iterator[Metric]:
         requests = CounterMetricFamily("ringipam_requests", "Requests answered.", labels=["verb", "code"])

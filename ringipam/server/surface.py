@@ -40,7 +40,7 @@ async def serve_api(
     each connection. `more` are additional routes. At the end of the block, current requests have `DRAIN_S` to finish
     before they are cancelled.
     """
-    handle = Api(asker, version, more, hooks.record if hooks else None).handle
+    handle = Api(asker, version, more, hooks).handle
     with ExitStack() as stack:
         doors = [Endpoint(stack.enter_context(unix_listener(socket, *permissions)), handle)]
         if http is not None:

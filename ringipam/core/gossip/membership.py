@@ -20,7 +20,18 @@ from ringipam.core.settings import name_of
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Position
-from ringipam.core.wire.members import Ack, AreaUsage, Free, Health, Member, Ping, PingRequest, Serving, Standing
+from ringipam.core.wire.members import (
+    Ack,
+    AreaUsage,
+    Free,
+    Health,
+    Member,
+    Ping,
+    PingRequest,
+    Serving,
+    Standing,
+    Tunnel,
+)
 from ringipam.model.address import Range
 
 Sends = list[tuple[str, Body]]
@@ -38,7 +49,7 @@ def suspicion_ms(members: int, probe_ms: int) -> int:
 
 def _for_routes(member: Member) -> tuple[object, ...]:
     is_dead = member.health is Health.DEAD
-    return member.address, member.standing, member.next_hops, member.strays, member.serving, is_dead
+    return member.address, member.standing, member.next_hops, member.strays, member.serving, member.tunnel, is_dead
 
 
 @dataclass(slots=True)
@@ -182,6 +193,7 @@ class Membership:
         next_hops: tuple[int, ...] | None = None,
         strays: tuple[Range, ...] | None = None,
         serving: Serving | None = None,
+        tunnel: Tunnel | None = None,
     ) -> Member:
         """Update this peer's own record. Its higher incarnation replaces older records everywhere."""
         me = self.me
@@ -194,6 +206,7 @@ class Membership:
             next_hops=me.next_hops if next_hops is None else next_hops,
             strays=me.strays if strays is None else strays,
             serving=serving or me.serving,
+            tunnel=tunnel or me.tunnel,
         )
         self._store(renewed, 0)
         return renewed

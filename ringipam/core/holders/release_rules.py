@@ -12,7 +12,7 @@ from ringipam.api.leases import Reconcile
 from ringipam.core.holders.wording import instead_of_release
 from ringipam.core.part import Part
 from ringipam.errors import RequestError
-from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_nameless, not_listed, spare_pool
+from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_nameless, is_tunnel_address, not_listed, spare_pool
 
 SINCE_MS = 999
 """`since` is in whole seconds, so a lease may be younger by this much."""
@@ -65,6 +65,16 @@ def check_not_lent(leases: Iterable[Lease]) -> None:
         commands = " and ".join(dict.fromkeys(f"`{lease.returned_by}`" for lease in lent))
         blocks = ", ".join(str(lease.subnet) for lease in lent)
         raise RequestError(f"a container engine issues the addresses of {blocks} by itself: first run {commands}")
+
+
+def check_not_in_tunnel(leases: Iterable[Lease]) -> None:
+    """Raise an error for this host's address in the tunnels (safety.md S44).
+
+    The interface outlasts the daemon, and goes on answering for the address. So only the daemon ends the lease, after
+    it has taken the address off.
+    """
+    for lease in filter(is_tunnel_address, leases):
+        raise RequestError(f"this host has {lease.address} in its tunnel: only `ringipam tunnels off` releases it")
 
 
 def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Lease]:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import LeaseList, Reconcile, Release
 from ringipam.core import keys
 from ringipam.core.holders.book import ANY_LEASE, matches, no_such_lease
-from ringipam.core.holders.release_rules import ReleaseRules, check_not_attached, check_not_lent
+from ringipam.core.holders.release_rules import ReleaseRules, check_not_attached, check_not_in_tunnel, check_not_lent
 from ringipam.core.holders.wording import holder_to_end
 from ringipam.core.lasting.lasting import Lasting, claimed_elsewhere
 from ringipam.core.leases.allocator import Allocator
@@ -79,6 +79,7 @@ class Releases(Part):
             raise no_such_lease(verb)
         if verb.lease is None:
             check_not_lent(leases)
+        check_not_in_tunnel(leases)
         for lease in leases:
             if lease.state:
                 self._rules.check_not_configured(lease)

@@ -47,6 +47,8 @@ from ringipam.model.lease import (
     holder_text,
     is_configured_spare,
     is_gateway_id,
+    is_on_an_interface,
+    is_tunnel_address,
     pod_of,
     spare_pool,
     with_address,
@@ -130,7 +132,7 @@ class Leaving(Part):
         self._requests.add(request, verb, verb.timeout_ms)
         if self._departure is None or verb.drop_leases:
             for lease in list(self.leases):
-                if not is_configured_spare(lease):  # the daemon first takes configured spares off the interfaces
+                if not is_on_an_interface(lease):
                     self._releases.drop(lease)
         if self._departure is None:
             self.members.set_standing(Standing.LEAVING)
@@ -233,6 +235,8 @@ class Leaving(Part):
             return ""
         if any(map(is_configured_spare, self.leases)):
             return "spare addresses to be removed from the interfaces"
+        if any(map(is_tunnel_address, self.leases)):
+            return "this host's address to be removed from its tunnel"
         if self.shared.dhcp.get(self.me):
             return "the DHCP server of this host to stop"
         if (lease := self._restored()) is not None:
@@ -276,7 +280,7 @@ class Leaving(Part):
             self._asking.stop()
             self._requests.answer_all(FencedError(f"this host cannot leave any more: {self.history.fenced}"))
             return
-        if any(map(is_configured_spare, self.leases)) or self.shared.dhcp.get(self.me):
+        if any(map(is_on_an_interface, self.leases)) or self.shared.dhcp.get(self.me):
             return  # the daemon is about to end these leases and its DHCP server
         if self._restored() is not None:
             return
@@ -388,4 +392,6 @@ class Leaving(Part):
 
 def _is_used(lease: Lease) -> bool:
     """Whether something may need a lease. Without containers, no gateway is used."""
-    return lease.state == ACTIVE if spare_pool(lease.id) and lease.state else not is_gateway_id(lease.id)
+    if spare_pool(lease.id) and lease.state:
+        return lease.state == ACTIVE
+    return not (is_gateway_id(lease.id) or is_tunnel_address(lease))

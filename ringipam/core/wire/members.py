@@ -49,6 +49,24 @@ class Serving(NamedTuple):
     """`GROUP: REASON` for the `unfit` groups, and for groups of which the member can have only a part."""
 
 
+class Tunnel(NamedTuple):
+    """What a member says of its end of the tunnels (features/routes/switch.py)."""
+
+    switch: Count = 0
+    """The version of the switch that the member follows. With 0 it says nothing."""
+    port: Annotated[int, 65_535] = 0
+    """0 if the member keeps no routes, and takes no part."""
+    key: Hash = b""
+    endpoints: Annotated[tuple[Wide, ...], 2] = ()
+    """Its own addresses, which may be behind NAT."""
+    addresses: Annotated[tuple[Wide, ...], 2] = ()
+    """Its leased addresses in the tunnel."""
+    problem: Annotated[str, prose(limits.WHY_LENGTH_MAX)] = ""
+    """Why it has no key."""
+    silent: Annotated[tuple[Word, ...], limits.SILENT_MAX] = ()
+    """While the tunnels are tried: some of the hosts with which it has had no handshake."""
+
+
 _read_pair = array(wide, wide)
 Free = Annotated[
     tuple[Annotated[tuple[int, int], Kind(lambda reader: tuple(_read_pair(reader)))], ...],
@@ -99,6 +117,7 @@ class Member(NamedTuple):
     """Addresses of other hosts that the member's containers still use, for example after a rejoin."""
     serving: Added[Serving | None] = None
     """None if the member takes no virtual addresses."""
+    tunnel: Added[Tunnel | None] = None
 
     @property
     def stamp(self) -> tuple[int, int, int]:

@@ -30,7 +30,12 @@ def add_commands(commands: Commands) -> None:
         argument("--block", "LEN", "the prefix length of the block (24, or more in a small range)", type=int),
         argument("--pool", "NAME", "take the block from this pool of the address plan", default=""),
         flag("--ipv6", "add a block of IPv6 to that of IPv4"),
-        argument("--mtu", "BYTES", "the MTU of containers (that of the default route)", type=checked(_check_mtu, int)),
+        argument(
+            "--mtu",
+            "BYTES",
+            "for containers (that of the tunnels or the host)",
+            type=checked(_check_mtu, int),
+        ),
         TIMEOUT,
         socket,
         JSON,

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ringipam import Client
 from ringipam.client.address import daemon_address
+from ringipam.client.tunnels import tunnel_mtu
 from ringipam.errors import NotFoundError, RequestError, RingIpamError
 from ringipam.features.podman import program
 from ringipam.features.podman.networks import DAEMON_LABEL, DIRECTORY, HOLDER, Network, stored
@@ -56,7 +57,7 @@ def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
     try:
         subnets = blocks.lease_new()
         settings = [*(f"--subnet={subnet}" for subnet in subnets), f"--label={DAEMON_LABEL}={blocks.socket}"]
-        if mtu := options.mtu or _mtu_of_the_way_out(subnets):
+        if mtu := options.mtu or blocks.tunnel_mtu() or _mtu_of_the_way_out(subnets):
             settings.append(f"--opt=mtu={mtu}")
         waits_for("Podman")
         podman("network", "create", *settings, options.name)
@@ -117,6 +118,9 @@ class _Blocks:
 
     def leases(self) -> list[Lease]:
         return [lease for lease in with_helpers(self._daemon.lookup(self._holder)) if lease.class_ == BLOCK]
+
+    def tunnel_mtu(self) -> int | None:
+        return tunnel_mtu(self._daemon)
 
     def network(self) -> Network | None:
         """Return Podman's network of this name. Raises RequestError if somebody else has made it."""

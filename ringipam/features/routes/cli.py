@@ -8,14 +8,15 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from ringipam.errors import DaemonUnreachableError, RequestError
-from ringipam.features.routes.requests import ShowRoutes
 from ringipam.model.address import parse_cidr
 from ringipam.model.lease import with_helpers
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
+    TIMEOUT,
     Commands,
     add_command,
+    argument,
     client,
     flag,
 )
@@ -25,11 +26,19 @@ from ringipam.terminal.output import (
     print_json,
     print_rows,
     print_table,
+    warn,
 )
 
 if TYPE_CHECKING:
     from ringipam import Client
     from ringipam.features.routes.reach import Tested
+    from ringipam.results import RouteDict, TunnelsDict
+
+
+TUNNELS = (
+    "`on` first tests whether all hosts shake hands with each other, and changes nothing if they do not. They need the"
+    " daemon's port for UDP too. After `off`, packets between containers are not encrypted."
+)
 
 
 def add_commands(commands: Commands) -> None:
@@ -38,9 +47,20 @@ def add_commands(commands: Commands) -> None:
         "routes",
         "show and test the routes to containers on other hosts",
         _routes,
-        flag("--remove", "remove all routes and firewall rules of ringipam from this host"),
+        flag("--remove", "remove all routes, firewall rules and tunnels of ringipam from this host"),
         flag("--no-test", "send no packets between containers"),
         *DAEMON,
+    )
+    add_command(
+        commands,
+        "tunnels",
+        "show the encrypted tunnels between the hosts, or switch them on or off",
+        _tunnels,
+        argument("state", "on|off", "switch the tunnels of all hosts", nargs="?", choices=("on", "off")),
+        flag("--force", "with `on`: also if some hosts have no tunnel, which cuts their containers off"),
+        TIMEOUT,
+        *DAEMON,
+        epilog=TUNNELS,
     )
 
 
@@ -49,7 +69,7 @@ def _routes(options: Namespace) -> None:
         _remove(options)
         return
     daemon = client(options)
-    found = daemon.perform(ShowRoutes)
+    found = daemon.routes()
     if options.json:
         print_json({**found, "tests": [] if options.no_test else [one._asdict() for one in _tests(daemon, found)]})
         return
@@ -77,7 +97,7 @@ def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
     return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), routing) if others else []
 
 
-def _way(shown: dict[str, str]) -> str:
+def _way(shown: RouteDict) -> str:
     if shown["problem"]:
         return f"missing: {shown['problem']}"
     via = f"via {shown['via']} " if shown["via"] else ""
@@ -85,7 +105,7 @@ def _way(shown: dict[str, str]) -> str:
 
 
 def _remove(options: Namespace) -> None:
-    from ringipam.kernel import firewall, nftables
+    from ringipam.kernel import firewall, nftables, wireguard
     from ringipam.kernel.netlink import Netlink
     from ringipam.kernel.routes import delete_route, routes
 
@@ -97,9 +117,40 @@ def _remove(options: Namespace) -> None:
             found = routes(netlink)
             for route in found:
                 delete_route(netlink, route)
+            wireguard.withdraw(netlink)
         firewall.withdraw()
         nftables.withdraw()
     except OSError as error:
         raise RequestError(f"cannot remove routes: {error.strerror or error}") from None
     text = f"removed {count_text(len(found), 'route')} and the firewall rules of ringipam"
     print_answer(options, {"removed": [str(route.destination) for route in found]}, text)
+
+
+def _tunnels(options: Namespace) -> None:
+    if options.force and options.state != "on":
+        raise RequestError("--force goes with `tunnels on`")
+    if options.state is None:
+        (print_json if options.json else _print_tunnels)(client(options).tunnels())
+        return
+    progress.waits_for("handshakes between all hosts" if options.state == "on" else "the other hosts")
+    done = client(options).switch_tunnels(options.state, options.force, options.timeout)
+    print_answer(options, done, f"the tunnels are {done['state']}{'' if done['changed'] else ' already'}")
+    for text in () if options.json else done["warnings"]:
+        warn(f"warning: {text}")
+
+
+def _print_tunnels(found: TunnelsDict) -> None:
+    if found["state"] == "off":
+        print("the tunnels are off, so packets between containers are not encrypted: see `ringipam tunnels on`")
+        return
+    state = "the tunnels are on" if found["state"] == "on" else "the tunnels are being tried"
+    if found["problem"]:
+        print(f"{state}, but this host has none: {found['problem']}")
+        return
+    own = " and ".join(found["addresses"]) or "no address yet"
+    print(f"{state}: {found['interface']} ({found['backend']}), UDP port {found['port']}, MTU {found['mtu']}, {own}")
+    rows = [
+        (one["host"], one["endpoint"], " ".join(one["addresses"]), one["problem"] or f"{one['handshake_s']} s ago")
+        for one in found["hosts"]
+    ]
+    print_rows(("HOST", "ENDPOINT", "ADDRESSES", "HANDSHAKE"), rows, "there is no other host")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -13,6 +14,7 @@ from ringipam.host.upkeep import Problems
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.netlink import Changes
 from ringipam.kernel.opening import Opening
+from ringipam.kernel.own_table import OwnTable, members
 
 LOOK_S = 5.0
 """How often the rules of iptables-legacy are checked, and how soon an error is tried again."""
@@ -43,8 +45,44 @@ class Iptables:
         return is_announced
 
 
+def tunnel_table(port: int) -> str:
+    return f"{nftables.MARK}{port}-tunnel"
+
+
+def _for_the_tunnel(wanted: Opening) -> str:
+    """Return the chains that clamp and masquerade on a host without iptables, as firewall.py does with it."""
+    if not (wanted.tunnel and wanted.devices) or shutil.which("iptables") or not shutil.which("nft"):
+        return ""
+    clamp = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
+    containers = []
+    for family, protocol in nftables.PROTOCOLS.items():
+        part = wanted.of_family(family)
+        routed = f" {protocol} saddr != {members(part.unrouted)}" if part.unrouted else ""
+        containers += [f"{protocol} saddr {members(part.ranges)}{routed} accept; "] if part.ranges else []
+    return f"""
+        chain clamping {{
+            type filter hook forward priority -150
+            iifname "{wanted.tunnel}" {clamp}; oifname "{wanted.tunnel}" {clamp}
+        }}
+        chain entering {{
+            type nat hook postrouting priority 99
+            oifname != "{wanted.tunnel}" accept; {"".join(containers)}
+            fib saddr type local masquerade; ct status dnat masquerade
+        }}
+    """
+
+
+def withdraw_own(port: int) -> None:
+    """Remove the rules of this daemon. Blocks, and raises OSError."""
+    for family in firewall.PROGRAMS:
+        firewall.withdraw_family(port, family)
+    nftables.admit(Opening(port, ()))
+    OwnTable(tunnel_table(port)).keep("")
+
+
 class Firewalls:
-    def __init__(self, problems: Problems) -> None:
+    def __init__(self, problems: Problems, port: int) -> None:
+        self._port = port
         self._wanted: Opening | None = None
         self._problems = problems
         self._closed: dict[nftables.Table, nftables.Closed] = {}
@@ -70,9 +108,10 @@ class Firewalls:
 
     async def keep_nftables(self) -> None:
         """Add what is missing, until cancelled. Docker writes a chain anew for each container."""
-        tables = nftables.KnownTables()
+        tables, own = nftables.KnownTables(), OwnTable(tunnel_table(self._port))
 
         async def look(wanted: Opening) -> bool:
+            await in_thread(own.keep, _for_the_tunnel(wanted))
             self._closed = await in_thread(nftables.admit, wanted, tables)
             return all(one.why == nftables.OWNED for one in self._closed.values())
 

@@ -16,9 +16,28 @@ import trio
 from ringipam.api.views import Why
 from ringipam.errors import RingIpamError
 from ringipam.features.routes.firewalls import Firewalls
-from ringipam.features.routes.requests import FindRoutes, FoundRoutes, RouteReport, RoutesReport, ShowRoutes
+from ringipam.features.routes.requests import (
+    FindRoutes,
+    FoundRoutes,
+    RouteReport,
+    RoutesReport,
+    ShowRoutes,
+    ShowTunnels,
+    TunnelsReport,
+    WantedTunnels,
+)
 from ringipam.features.routes.rules import route_inputs
-from ringipam.features.routes.ways import LINK_LOCAL, Ways, device_name, literal, networks_of, own_next_hops, resolved
+from ringipam.features.routes.tunnel import TunnelKeeper
+from ringipam.features.routes.ways import (
+    LINK_LOCAL,
+    Paths,
+    Ways,
+    device_name,
+    literal,
+    networks_of,
+    own_next_hops,
+    resolved,
+)
 from ringipam.host import Host
 from ringipam.host.strangers import foreign_next_hops, name_servers
 from ringipam.host.upkeep import Problems, answer_to, running
@@ -58,10 +77,13 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     keeper = RouteKeeper(host)
     host.warn_by(keeper.warnings)
     host.views[ShowRoutes] = lambda _: keeper.show()
+    host.views[ShowTunnels] = lambda _: keeper.show_tunnels()
+    host.api_hooks.metrics.append(keeper.tunnel.metrics)
     host.before_stop.append(keeper.remove_if_none_is_needed)
     # All but the first can take long: name servers that do not answer, and the lock of iptables.
     tasks = keeper.keep_routes, keeper.keep_names, keeper.firewalls.keep_iptables, keeper.firewalls.keep_nftables
-    async with running(*tasks if keeper.mode != "off" else ()):
+    tunnel = keeper.tunnel.keep_looking, keeper.tunnel.keep_addresses
+    async with running(*tunnel, *tasks if keeper.mode != "off" else (keeper.remove_tunnel,)):
         yield
 
 
@@ -126,7 +148,33 @@ class RouteKeeper:
         """Addresses that would be in `_foreign`, but are leased."""
         self._netlink = host.table.netlink
         self._problems = Problems()
-        self.firewalls = Firewalls(self._problems)
+        self._port = parse_endpoint(host.config.listen_on)[1]
+        self.firewalls = Firewalls(self._problems, self._port)
+        self.tunnel = TunnelKeeper(host, self._problems, self._compare_soon)
+
+    def _compare_soon(self) -> None:
+        self._is_due = True
+        self._core.wake()
+
+    @property
+    def _is_tunnelled(self) -> bool:
+        return self._found.tunnels.state == "on"
+
+    async def remove_tunnel(self) -> None:
+        """For a daemon without routes. An earlier run may have had a tunnel."""
+        await self.tunnel.follow(WantedTunnels(), (), Paths())
+
+    async def show_tunnels(self) -> TunnelsReport:
+        """It asks the node first, as `cni install` needs the MTU right after a start."""
+        await self._ask(None)
+        await self._follow_with_tunnel()
+        return await self.tunnel.show()
+
+    async def _follow_with_tunnel(self) -> None:
+        found, paths = self._found, Paths()
+        with suppress(OSError):  # the comparison of the routes reports it
+            paths = self._ways().paths(found.tunnels.hosts, self._named) if found.tunnels.switch else paths
+        await self.tunnel.follow(found.tunnels, found.others, paths)
 
     async def show(self) -> RoutesReport:
         """The routes, and what is missing, as in `ringipam routes --json`."""
@@ -156,7 +204,7 @@ class RouteKeeper:
         )
 
     def warnings(self) -> list[str]:
-        found = self._failures()
+        found = [*self._failures(), *self.tunnel.warnings()]
         if self._foreign:
             named = ", ".join(map(address_text, list(self._foreign)[:NAMED_MAX]))
             found.append(
@@ -176,7 +224,7 @@ class RouteKeeper:
         ways, now = self._ways(), trio.current_time()
         is_alone = all((way := ways.to(host)) and way.is_local for host in self._hosts())
         missing = {entry.host for entry in self._shown if entry.reason or entry.prefix in self._refused}
-        named = () if is_alone else missing - self._found.silent
+        named = () if is_alone or self._is_tunnelled else missing - self._found.silent
         self._missing_since_s = {host: self._missing_since_s.get(host, now) for host in named}
 
     # ── the kernel ───────────────────────────────────────────────────────────────────────────────
@@ -228,11 +276,16 @@ class RouteKeeper:
         shared = self._shared()
         told = self._next_hops, self._near
         self._next_hops = own_next_hops(shared, self._ranges, self._ways().sources(self._hosts()))
+        if self._is_tunnelled:  # so that no host sends unencrypted packets here, not even one that has just joined
+            self._next_hops = ()
         self._near = networks_of(shared)
         if told != (self._next_hops, self._near):
             with suppress(RingIpamError):
                 await self._ask(self._next_hops)
-        self._others = tuple(self._direct()) if self.mode == "direct" else ()
+        await self._follow_with_tunnel()
+        self._others = tuple(
+            self._tunnelled() if self._is_tunnelled else self._direct() if self.mode == "direct" else ()
+        )
         hosts = self._hosts()
         self._own = tuple(self._exported()) if hosts else ()
         self._has_hosts_in_ranges = any(map(self._is_managed, hosts))
@@ -262,6 +315,8 @@ class RouteKeeper:
         with trio.move_on_after(PAUSE_S), suppress(RingIpamError), self._problems.reporting("routes"):
             await self._ask(None)
             if not (self._found.own or self._found.others):
+                if not self._found.tunnels.switch:
+                    self.tunnel.remove()
                 unneeded = self._kept - self._published()
                 for route in [one for one in routes(self._netlink) if one.destination in unneeded]:
                     delete_route(self._netlink, route)
@@ -368,7 +423,7 @@ class RouteKeeper:
         self._delete(there[prefix] for prefix in in_the_way)
         for route in missing:
             try:
-                put_route(self._netlink, route)
+                put_route(self._netlink, route, is_tunnelled=route.device == self.tunnel.index)
             except OSError as error:
                 self._refused[route.destination] = f"the kernel refuses it: {error.strerror}"
         self._is_unfinished = is_shared or bool(self._refused)
@@ -380,6 +435,12 @@ class RouteKeeper:
             if prefix.size > 1 or prefix.start not in TICKETS.range:  # a range such as fd00::/8 contains the tickets
                 delete_route(self._netlink, route)
 
+    def _tunnelled(self) -> Iterator[Entry]:
+        """Yield the routes into the tunnel. Without an interface they are `unreachable`, and never direct."""
+        problem = "" if self.tunnel.index else f"this host has no tunnel: {self.tunnel.problem}"
+        for prefix, host, _ in self._found.others:
+            yield Entry(prefix, host, Route(prefix, self.tunnel.index), problem)
+
     def _direct(self) -> Iterator[Entry]:
         """Yield the routes to the ranges of other hosts."""
         found = cache(self._ways().next_hop)
@@ -390,9 +451,10 @@ class RouteKeeper:
             elif hops:
                 told = ", ".join(map(address_text, hops))
                 where = f"{host} ({told}) is on no IPv{prefix.family} network of this host"
-                yield Entry(prefix, host, None, f"{where}: a routing daemon can carry the routes, see docs/routes.md")
+                yield Entry(prefix, host, None, f"{where}: run `ringipam tunnels on`, or see docs/routes.md")
             else:
-                why = f"{host} keeps no routes itself, or shares no network with the others: see docs/routes.md"
+                why = f"{host} keeps no routes itself, or shares no network with the others"
+                why += ": for hosts in different networks, run `ringipam tunnels on`, or see docs/routes.md"
                 yield Entry(prefix, host, None, why)
 
     def _exported(self) -> Iterator[Entry]:
@@ -414,10 +476,14 @@ class RouteKeeper:
             devices = {}
         known = sorted({*devices, *self._found.own_addresses}) if devices else ()
         hosts = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in known]
-        port = parse_endpoint(self._host.config.listen_on)[1]
         names = sorted(map(device_name, {*devices.values()}))
         emptied = {one.family for one in self._found.retired} - {one.family for one in self._ranges}
-        return Opening(port, sorted(self._ranges, key=str), hosts, names, self._found.unrouted, sorted(emptied))
+        opening = Opening(
+            self._port, sorted(self._ranges, key=str), hosts, names, self._found.unrouted, sorted(emptied)
+        )
+        if self._is_tunnelled and names:
+            return opening._replace(hosts=(), devices=[self.tunnel.name], tunnel=self.tunnel.name, cards=names)
+        return opening
 
 
 def _ends(prefix: Cidr) -> tuple[int, int]:

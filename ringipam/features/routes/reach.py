@@ -9,6 +9,7 @@ It runs in the command, as the daemon may not enter network namespaces.
 
 from __future__ import annotations
 
+import os
 import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -17,12 +18,13 @@ from itertools import chain, islice, zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
+from ringipam.kernel import wireguard
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.links import links
 from ringipam.kernel.namespaces import connected_namespaces, inside
 from ringipam.kernel.netlink import Netlink, family_number
 from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
-from ringipam.kernel.routes import MAIN, Route, forwarding_route, routes, way_to
+from ringipam.kernel.routes import MAIN, Route, Way, forwarding_route, routes, way_to
 from ringipam.kernel.rules import rules_for
 from ringipam.model.address import Cidr, Range, address_text, family_of
 from ringipam.model.lease import GATEWAY, SETUP, STATIC, Lease
@@ -87,7 +89,8 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
             for family in sorted({family_of(one.start) for one in own}):
                 if targets := {host: ats for host in held if (ats := _targets(held[host], family))}:
                     found += _check_family(netlink, own, targets, routing)
-        why = "it needs root, and a container on this host with a route to the others"
+        why = "no container here has a route to the others; `ringipam setup` tests without one"
+        why = why if os.geteuid() == 0 else "it needs root"
     except OSError as error:
         why = f"cannot send from a container: {error.strerror}"
     for host in set(others) - {one.host for one in found}:
@@ -245,6 +248,10 @@ def _best(main: Iterable[Route], address: int) -> Route | None:
     return best if best is not None and best.device else None
 
 
+def _is_tunnel(way: Way | None) -> bool:
+    return way is not None and socket.if_indextoname(way.device).startswith(wireguard.PREFIX)
+
+
 def _lost_here(netlink: Netlink, target: int, replies: Mapping[Ping, Reply]) -> str:
     """Say why packets do not leave this host, or ""."""
     if (way := way_to(netlink, target)) is None:
@@ -252,6 +259,8 @@ def _lost_here(netlink: Netlink, target: int, replies: Mapping[Ping, Reply]) -> 
     reply = replies.get(Ping(target))
     if reply is None or reply.sender not in {one.address for one in addresses(netlink)}:
         return ""
+    if reply.outcome is Outcome.UNREACHABLE and _is_tunnel(way):
+        return "no tunnel leads there: see `ringipam tunnels`"
     if reply.outcome is Outcome.REJECTED:
         return "the firewall of this host rejects the packets: see docs/routes.md"
     return f"the next hop does not answer on {socket.if_indextoname(way.device)}: see `ringipam peers`"
@@ -272,6 +281,8 @@ def _lost_later(netlink: Netlink, host: str, target: int, replies: Mapping[Ping,
             f"packets get to {last}; then a firewall drops them, as Docker's does for an internal network, or the"
             f" container does not answer: {there}"
         )
+    if _is_tunnel(way_to(netlink, target)):
+        return f"nothing comes back through the tunnel: see `ringipam tunnels`, and {there}"
     if hops := [hop for hop in _next_hop(netlink, target) if _is_answered(replies, Ping(hop))]:
         setting = FORWARDING[family_of(target)]
         return (
@@ -280,5 +291,5 @@ def _lost_later(netlink: Netlink, host: str, target: int, replies: Mapping[Ping,
         )
     return (
         f"nothing comes back from {host}: it is off or has no route back, or a firewall here or in the network drops"
-        f" the addresses of containers: {there}"
+        f" the addresses of containers: {there}. If the network drops them, run `ringipam tunnels on`"
     )

@@ -1,12 +1,14 @@
 """The requests about routes to the containers of other hosts, and their answers."""
 
-from typing import Annotated, NamedTuple
+from typing import Annotated, Literal, NamedTuple
 
 from msgspec import Struct
 
-from ringipam.api.request import Report, Request, about, served
+from ringipam.api.fields import Timeout
+from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.api.views import RouteMode
-from ringipam.model.address import Cidr
+from ringipam.core.wire.members import Tunnel
+from ringipam.model.address import Cidr, Range
 
 
 class PrefixOwner(NamedTuple):
@@ -16,6 +18,31 @@ class PrefixOwner(NamedTuple):
     host: str
     next_hops: tuple[int, ...]
     """Its addresses on its networks, where it takes packets for them."""
+
+
+TunnelState = Literal["off", "trying", "on"]
+
+
+class TunnelHost(NamedTuple):
+    """Another host. Of several peers with one name, it is the one that can be reached."""
+
+    name: str
+    peer: str
+    address: str
+    tunnel: Tunnel | None
+    """None if it has said nothing since this daemon or its own has started, or runs an earlier release."""
+    is_reachable: bool
+
+
+class WantedTunnels(NamedTuple):
+    """What the ring wants of this host's tunnel."""
+
+    state: TunnelState = "off"
+    switch: int = 0
+    """The version of the switch."""
+    hosts: tuple[TunnelHost, ...] = ()
+    places: tuple[tuple[Cidr, Range], ...] = ()
+    """Where this host's own addresses may be: ranges, each with a part of it, the best first."""
 
 
 class FoundRoutes(Struct, frozen=True, gc=False):
@@ -37,6 +64,7 @@ class FoundRoutes(Struct, frozen=True, gc=False):
     """The addresses in the ranges that hosts have themselves."""
     silent: frozenset[str] = frozenset()
     """The names of the hosts that cannot be reached."""
+    tunnels: WantedTunnels = WantedTunnels()
 
 
 class FindRoutes(Request[FoundRoutes], frozen=True):
@@ -71,3 +99,60 @@ class RoutesReport(Report):
 @served("GET /v1/routes", "routes", "read", daemon=True, method=True)
 class ShowRoutes(Request[RoutesReport], frozen=True):
     """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""
+
+
+class TellTunnel(Request[None], frozen=True):
+    """Tell all hosts of this host's end of the tunnels."""
+
+    tunnel: Tunnel
+    again: bool = False
+    """Also if nothing has changed. A host of release 0.4 passes a member's record on without this part."""
+
+
+class ReleaseTunnelAddress(Request[None], frozen=True):
+    """End a lease of the tunnel. The daemon has taken its address off the interface."""
+
+    lease: str
+
+
+class TunnelHostReport(Report):
+    host: str
+    endpoint: Annotated[str, about("Where this host sends its packets, as `ADDRESS:PORT`; empty if that is unknown.")]
+    handshake_s: Annotated[int | None, about("The seconds since the last handshake; null if there was none.")]
+    addresses: Annotated[list[str], about("Its own addresses in the tunnel.")]
+    problem: Annotated[str, about("Why there is no tunnel to it; empty if there is one.")]
+
+
+class TunnelsReport(Report):
+    state: Annotated[TunnelState, about("Of the whole ring. It is `trying` while `tunnels on` tests the hosts.")]
+    interface: Annotated[str, about("Empty if this host has none.")]
+    backend: Annotated[str, about("`kernel` or `wireguard-go`; empty without an interface.")]
+    port: Annotated[int, about("The UDP port of this host.")]
+    mtu: Annotated[int, about("The largest packet that fits into the tunnels.")]
+    addresses: Annotated[list[str], about("This host's own addresses in the tunnel.")]
+    problem: Annotated[str, about("Why this host has no tunnel although the ring has; otherwise empty.")]
+    hosts: list[TunnelHostReport]
+
+
+@served("GET /v1/tunnels", "tunnels", "read", daemon=True, method=True)
+class ShowTunnels(Request[TunnelsReport], frozen=True):
+    """Show the tunnels to the other hosts. Only a daemon answers this, not a node in this process."""
+
+
+class SwitchedReport(Report):
+    state: TunnelState
+    changed: bool
+    warnings: Annotated[list[str], about("The hosts that do not follow yet, or are cut off, and why.")]
+
+
+@served("POST /v1/tunnels", "switch_tunnels", "admin")
+class SwitchTunnels(Request[SwitchedReport], frozen=True):
+    """Switch the tunnels of the whole ring on or off.
+
+    They are switched on only if all hosts shake hands with each other within the timeout. Otherwise it raises
+    NotReadyError, which names the hosts, and nothing changes.
+    """
+
+    state: Annotated[Literal["on", "off"], Outer()]
+    timeout_ms: Timeout
+    force: Annotated[bool, Outer("Switch them on all the same. Hosts without a tunnel are then cut off.")] = False

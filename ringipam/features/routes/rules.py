@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.durable import Stored
@@ -13,15 +13,16 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.limits import STRAYS_MAX
-from ringipam.core.wire.members import Member
+from ringipam.core.wire.members import Member, Standing
 from ringipam.features.routes.prefixes import Stretch, fewest_prefixes
-from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner
+from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner, TunnelHost, WantedTunnels
+from ringipam.features.routes.switch import SWITCH, TunnelSwitch, state_of, tunnel_of
 from ringipam.model.address import Cidr, Range, prefixes_of
 from ringipam.model.lease import is_gateway_id
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [NextHops(peer.state, peer.disputes)]
+    return [NextHops(peer.state, peer.disputes), TunnelSwitch(peer)]
 
 
 def route_inputs(peer: Peer) -> object:
@@ -34,6 +35,7 @@ def route_inputs(peer: Peer) -> object:
         state.ranges.all,
         shared.plan,
         shared.needs_changes,
+        shared.documents.get(SWITCH),
         state.unleased.own,
         peer.disputes.strays,
         bool(leases_matter) and (len(state.leases), state.leases.last, state.register.puts),
@@ -72,6 +74,7 @@ class NextHops(Part):
             [peer for peer in members if not self.members.reachable(peer)],
             list(self.ranges.excluded),
             self.pools.all,
+            self._tunnels(members),
             self.pools.retired,
             self._of_groups(),
             self._groups_elsewhere(),
@@ -140,7 +143,7 @@ class NextHops(Part):
         if not self.shared.group_at or self.settings.routes == "export":
             return {}
         others = (one for one in self.members.all() if one.peer != self.me and self.members.reachable(one.peer))
-        hosts = {name: one.peer for one in others if one.serving and one.next_hops for name in one.serving.holds}
+        hosts = {name: one.peer for one in others if one.serving and _forwards(one) for name in one.serving.holds}
         leases = ((self.register.at(at), hosts.get(name)) for at, name in self.shared.group_at.items())
         return {lease.at: host for lease, host in leases if host and lease and lease.class_ == "group"}
 
@@ -163,6 +166,7 @@ class NextHops(Part):
                 self._tables[one] = hosts, here, fewest_prefixes(_only(hosts, lambda hop: hop != self.me), one)
             mine |= self._tables[one][1]
             others |= self._tables[one][2]
+        tunnels = self._tunnels(members)
         return FoundRoutes(
             self.ranges.all,
             tuple(members[peer].address for peer in self.members.others()),
@@ -173,7 +177,35 @@ class NextHops(Part):
             tuple(prefix for span in unrouted for prefix in prefixes_of(span)),
             tuple(sorted(own_addresses)),
             frozenset(map(name_of, self.members.others())) - {name_of(peer) for peer in self.members.in_reach()},
+            tunnels._replace(places=self._places(unrouted)) if tunnels.switch else tunnels,
         )
+
+    def _tunnels(self, members: Mapping[str, Member]) -> WantedTunnels:
+        """Without the places of this host's addresses, but with all that they depend on apart from the routes."""
+        state, switch = state_of(self.shared)
+        if not switch or not self.possession.cluster or self.members.gone(self.me):
+            return WantedTunnels()
+        others = (members[peer] for peer in self.members.others() if name_of(peer) != self.settings.name)
+        by_name = {  # the last one of a name counts
+            name_of(one.peer): one for one in sorted(others, key=lambda one: (self._is_heard(one), one.peer))
+        }
+        hosts = tuple(
+            TunnelHost(name, one.peer, one.address, tunnel_of(one), self.members.reachable(one.peer))
+            for name, one in sorted(by_name.items())
+        )
+        return WantedTunnels(state, switch, hosts, self._places(()))
+
+    def _is_heard(self, member: Member) -> tuple[bool, bool]:
+        return self.members.reachable(member.peer), tunnel_of(member) is not None
+
+    def _places(self, unrouted: Sequence[Range]) -> tuple[tuple[Cidr, Range], ...]:
+        """Return where this host's addresses in the tunnel may be: in open ranges, routed, and not for a pool."""
+        if self.members.me.standing is not Standing.MEMBER:
+            return ()
+        pools = {pool.subnet for pool in self.pools.all.values()}
+        ranges = (one for one in self.ranges.preferred if one not in self.pools.closed and one not in pools)
+        pieces = ((one, difference([one.issuable], unrouted)) for one in ranges)
+        return tuple((one, piece) for one, found in pieces for piece in sorted(found, key=lambda piece: -piece.size))
 
     def _unrouted(self, one: Cidr, exceptions: list[Stretch]) -> list[Range]:
         """Return the parts of a range for which the firewall stays as it is. Devices are no containers, even if a route
@@ -217,6 +249,10 @@ class NextHops(Part):
                 for piece in difference([(start, end)], [at[:2] for at in exceptions])
             ]
         return sorted(found)
+
+
+def _forwards(member: Member) -> bool:
+    return bool(member.next_hops or (member.tunnel and member.tunnel.key))
 
 
 def _only(hosts: Iterable[Stretch], wanted: Callable[[str], bool]) -> list[Stretch]:

@@ -3,21 +3,35 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
+from typing import NamedTuple
 
 import trio
 
 from ringipam.core.wire.limits import NEXT_HOPS_MAX
 from ringipam.errors import RequestError
+from ringipam.features.routes.requests import TunnelHost
 from ringipam.kernel.addresses import Interface
+from ringipam.kernel.links import mtu_of
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import Way, way_to
+from ringipam.kernel.routes import ELSEWHERE, Way, mtu_towards, way_to
+from ringipam.kernel.wireguard import Endpoint
 from ringipam.model.address import Cidr, enclosing, family_of, parse_address, parse_cidr
 from ringipam.model.config import parse_endpoint
 
 LINK_LOCAL = parse_cidr("fe80::/10").range
+
+
+class Paths(NamedTuple):
+    """How this host reaches the others outside the tunnel."""
+
+    endpoints: Mapping[str, Sequence[Endpoint]] = {}
+    """Host → where it may listen, the most likely place first."""
+    own: tuple[int, ...] = ()
+    """This host's addresses, at most one of each family."""
+    mtu: int = 1_500
 
 
 class Ways:
@@ -50,6 +64,26 @@ class Ways:
     def sources(self, hosts: Iterable[int]) -> set[int]:
         """Return the addresses from which this host sends to other hosts."""
         return {way.source for way in map(self.to, hosts) if way and way.source is not None and not way.is_local}
+
+    def paths(self, hosts: Iterable[TunnelHost], named: Mapping[str, Sequence[int]]) -> Paths:
+        """Return how tunnels can reach these hosts. `named` has the addresses of those that are known by name."""
+        endpoints: dict[str, list[Endpoint]] = {}
+        reached: set[int] = set()
+        for host in (host for host in hosts if host.address):
+            known = named.get(host.address, ()) if (address := literal(host.address)) is None else [address]
+            found = [Endpoint(at, parse_endpoint(host.address)[1], self._scopes.get(at, 0)) for at in known]
+            found += [Endpoint(at, host.tunnel.port) for at in host.tunnel.endpoints] if host.tunnel else []
+            endpoints[host.name] = [one for one in dict.fromkeys(found) if self.to(one.address)]
+            reached.update(known)
+        targets = [*sorted(reached), *ELSEWHERE.values()]
+        own = {family_of(at): at for target in reversed(targets) for at in self.sources([target])}
+        mtus = list(filter(None, map(self._mtu, reached))) or filter(None, map(self._mtu, ELSEWHERE.values()))
+        return Paths(endpoints, tuple(own[family] for family in sorted(own)), min(mtus, default=Paths().mtu))
+
+    def _mtu(self, host: int) -> int | None:
+        if host in self._scopes:
+            return mtu_of(self._netlink, self._scopes[host])
+        return mtu_towards(self._netlink, host)
 
     def next_hop(self, next_hops: tuple[int, ...], family: int) -> tuple[int, int] | None:
         """Return the device and gateway to a host for packets of a family, or None if they have no common network."""

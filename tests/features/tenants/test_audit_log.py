@@ -20,6 +20,7 @@ from ringipam.features.tenants.audit import Audit
 from ringipam.features.tenants.logfiles import LogFiles, Position
 from ringipam.features.tenants.requests import ShowAudit
 from ringipam.server.api import Api
+from ringipam.server.callers import Hooks
 from ringipam.server.http import Request
 
 BEGINNING = Position(0, 0)
@@ -145,7 +146,9 @@ async def test_a_request_whose_caller_has_gone_is_recorded(tmp_path):
 
     audit = Audit(tmp_path)
     with trio.CancelScope() as scope:
-        await Api(Silent(), "0", record=audit.record).handle(Request("DELETE", "/v1/leases/c", "", {}, b"", True))
+        await Api(Silent(), "0", hooks=Hooks(record=audit.record)).handle(
+            Request("DELETE", "/v1/leases/c", "", {}, b"", True)
+        )
 
     [line] = (await audit.show(ShowAudit())).lines
     assert (line.arguments, line.status, line.result) == ({"id": "c"}, None, "cancelled")

@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from socket import SOCK_STREAM, getaddrinfo
 
-from ringipam.client.blocking import Client
+from ringipam import Client
+from ringipam.client.tunnels import tunnel_mtu
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.links import link_name, mtu_of
@@ -32,6 +33,7 @@ class Ring:
     default_subnets: Sequence[Cidr] = ()
     others: Sequence[str] = ()
     """`HOST:PORT` of each other host."""
+    tunnel_mtu: int | None = None
 
     def subnets(self, named: Sequence[str]) -> Sequence[Cidr]:
         """Return the subnets of a network, as far as they are known."""
@@ -47,12 +49,15 @@ def ask_daemon(socket: Path) -> Ring:
             ranges=[parse_cidr(one["range"]) for one in status.get("ranges", ())],
             default_subnets=[parse_cidr(one) for one in status.get("subnet", "").split()],
             others=[peer["address"] for peer in daemon.peers()["peers"] if peer["address"]],
+            tunnel_mtu=tunnel_mtu(daemon),
         )
     return Ring()
 
 
 def mtu_of_the_way_out(ring: Ring, subnets: Iterable[Cidr]) -> int:
-    """Return the MTU of the default route. Without one, return the lowest MTU towards the other hosts."""
+    """Return the MTU of the tunnels or the default route, or else the lowest MTU towards the other hosts."""
+    if ring.tunnel_mtu:
+        return ring.tunnel_mtu
     of_the_network = [ELSEWHERE[family] for family in {one.family for one in subnets} or {4}]
     with suppress(OSError), Netlink() as netlink:
         for targets in of_the_network, ELSEWHERE.values(), _addresses(ring.others):

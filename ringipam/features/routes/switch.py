@@ -1,0 +1,207 @@
+"""The switch of the tunnels: one shared document for the whole ring (docs/design/features.md, "Tunnels").
+
+    off ── `tunnels on` ──▶ trying ── all pairs have shaken hands ──▶ on ── `tunnels off` ──▶ off
+                              └── a problem, or the time is over ──▶ off
+
+While the tunnels are tried, hosts make their interfaces, and routes stay direct. Each host says in its member record
+with whom it has had no handshake. Only the host that has begun an attempt ends it by itself: a host that has missed the
+outcome could otherwise undo it, and packets would travel unencrypted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from ringipam.core.members.receipts import Unconfirmed
+from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.settings import name_of
+from ringipam.core.waiting import Waiting
+from ringipam.core.wire.gossip import DocumentVersion
+from ringipam.core.wire.members import Member, Tunnel
+from ringipam.errors import FencedError, NotReadyError, RequestError
+from ringipam.features.routes.requests import (
+    ReleaseTunnelAddress,
+    SwitchedReport,
+    SwitchTunnels,
+    TellTunnel,
+    TunnelState,
+)
+from ringipam.model.config import against_tunnels
+from ringipam.model.lease import is_tunnel_address
+from ringipam.model.names import names_text
+
+KIND = "tunnels/"
+SWITCH = f"{KIND}state"
+LOOK_MS = 200
+NAMED_MAX = 4
+
+
+def state_of(shared: SharedDocuments) -> tuple[TunnelState, int]:
+    """Return the state of the switch and its version. A state of a later release counts as `on`."""
+    content = shared.contents.get(SWITCH, "")
+    if not content:
+        return "off", 0
+    return "trying" if content == "trying" else "on", shared.documents[SWITCH][0].number
+
+
+def tunnel_of(member: Member) -> Tunnel | None:
+    return member.tunnel if member.tunnel and member.tunnel.switch else None
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """It goes on if its caller goes away, as somebody has to end it."""
+
+    verb: SwitchTunnels
+    end_ms: int
+    switch: int = 0
+    """The version that says `trying`, once it is written."""
+
+
+class TunnelSwitch(Part):
+    def __init__(self, peer: Peer) -> None:
+        super().__init__(peer.state)
+        self._election, self._receipts, self._releases = peer.election, peer.receipts, peer.releases
+        peer.receipts.kinds.add(KIND)
+        self._attempt: _Attempt | None = None
+        self._switching_on: Waiting[None] = Waiting(peer.state)
+        self._switching_off: Waiting[None] = Waiting(peer.state)
+        self._looking = self.timers.new(self._look, LOOK_MS)
+        self.shared.on_news.append(lambda _: self._stand_aside())
+
+    def verbs(self) -> Verbs:
+        return {SwitchTunnels: self._switch, TellTunnel: self._tell, ReleaseTunnelAddress: self._release}
+
+    def enter(self) -> None:
+        founders = self._election.founders
+        if founders and self.settings.tunnels:  # all founders make the same version
+            self.shared.learn([DocumentVersion(SWITCH, 1, founders[0], "on")], self.me)
+        if state_of(self.shared)[0] == "trying" and self.shared.documents[SWITCH][0].writer == self.me:
+            self.shared.change({SWITCH: ""})  # the attempt has ended with the last process
+        self._stand_aside()
+
+    def warnings(self) -> Iterator[str]:
+        state, _ = state_of(self.shared)
+        is_current = self.shared.compared or not self.members.others()
+        if self.settings.tunnels and state == "off" and self.possession.cluster and is_current:
+            yield (
+                "this host has --tunnels, but its ring has no tunnels, so nothing between containers is encrypted: run"
+                " `ringipam tunnels on`, or remove the option"
+            )
+        if state == "trying" and not self.members.reachable(writer := self.shared.documents[SWITCH][0].writer):
+            yield f"{name_of(writer)} has not finished trying the tunnels: run `ringipam tunnels on` or `off`"
+        if {"", "on"} <= {*self.shared.rivals(SWITCH)}:
+            yield (
+                f"two operators have switched the tunnels at the same time, and they are {state}: repeat the right one"
+                " of `ringipam tunnels on` and `off`"
+            )
+
+    # ── this host's end ──────────────────────────────────────────────────────────────────────────
+
+    def _tell(self, request: int, verb: TellTunnel) -> None:
+        self._publish(verb.tunnel, again=verb.again)
+        self.effects.reply(request, None)
+
+    def _stand_aside(self) -> None:
+        """A host without routes says so, also if it has no daemon. Otherwise the others would wait for its key."""
+        if self.settings.routes == "off":
+            self._publish(Tunnel(state_of(self.shared)[1]))
+
+    def _publish(self, tunnel: Tunnel, *, again: bool = False) -> None:
+        if again or tunnel != (self.members.me.tunnel or Tunnel()):
+            self.members.spread((), (self.members.publish(tunnel=tunnel),), self.me)
+
+    def _release(self, request: int, verb: ReleaseTunnelAddress) -> None:
+        lease = self.leases.by_number.get(verb.lease)
+        if lease is not None and is_tunnel_address(lease):
+            self._releases.drop(lease)
+        self.effects.reply(request, None)
+
+    # ── the switch ───────────────────────────────────────────────────────────────────────────────
+
+    def _switch(self, request: int, verb: SwitchTunnels) -> None:
+        if not self.possession.cluster:
+            raise NotReadyError("there is no ring yet: `ringipam prime` forms it")
+        if self.history.fenced:
+            raise FencedError(f"this host cannot switch the tunnels: {self.history.fenced}")
+        if not self.possession.complete() or self.history.on_hold:
+            raise NotReadyError("this host is still learning the ring from its members: see `ringipam status`")
+        if verb.state == "off":
+            self._switch_off(request)
+        elif why := against_tunnels(self.settings.routes, insecure=self.settings.insecure):
+            raise RequestError(f"there are no tunnels with {why}")
+        elif state_of(self.shared)[0] == "on":
+            self.effects.reply(request, SwitchedReport("on", self._write("on"), []))
+        else:
+            self._switching_on.add(request, None)
+            if self._attempt is None:
+                attempt = self._attempt = _Attempt(verb, self.effects.now + verb.timeout_ms)
+                self._receipts.collect(KIND, (), lambda found: self._try(attempt, found))
+
+    def _write(self, content: str) -> bool:
+        """Returns whether the switch said something else. A new version also ends a dispute of two operators."""
+        before = self.shared.rivals(SWITCH) or [""]
+        if before != [content]:
+            self.shared.change({SWITCH: content})
+        return before[0] != content
+
+    def _switch_off(self, request: int) -> None:
+        def answer(found: Unconfirmed) -> None:
+            reason = found._replace(older=()).reason()  # an earlier release has no tunnel
+            warnings = [f"not every host has switched yet: {reason}"] if reason else []
+            self._switching_off.answer(request, SwitchedReport("off", has_changed, warnings))
+
+        has_changed = self._write("")
+        self._switching_off.add(request, None)
+        self._receipts.collect(KIND, (SWITCH,), answer)
+
+    def _try(self, attempt: _Attempt, found: Unconfirmed) -> None:
+        if found.hosts:
+            self._end(attempt, [found.reason()])
+        elif state_of(self.shared)[0] == "on":
+            self._end(attempt, [])
+        else:
+            self.shared.change({SWITCH: "trying"})
+            attempt.switch = state_of(self.shared)[1]
+            self._looking.after(LOOK_MS)
+
+    def _look(self) -> None:
+        attempt = self._attempt
+        assert attempt is not None
+        state, switch = state_of(self.shared)
+        if state == "on":  # another operator was faster
+            self._end(attempt, [])
+            return
+        if (state, switch) != ("trying", attempt.switch):
+            self._answer(NotReadyError("somebody else has switched the tunnels meanwhile: see `ringipam tunnels`"))
+            return
+        members = (member for member in self.members.all() if not member.standing.gone)
+        said = {name_of(member.peer): tunnel_of(member) for member in members}
+        ends = {host: tunnel for host, tunnel in sorted(said.items()) if tunnel and tunnel.switch == switch}
+        problems = [f"{host} has no tunnel, as {end.problem}" for host, end in ends.items() if end.problem]
+        waits = [f"no answer from {names_text(missing)}"] if (missing := sorted(said.keys() - ends.keys())) else []
+        waits += [
+            f"{host} has no handshake with {names_text(end.silent)} (open UDP port {end.port} between them)"
+            for host, end in ends.items()
+            if end.silent
+        ]
+        if problems or not waits or self.effects.now >= attempt.end_ms:
+            self._end(attempt, problems or waits)
+
+    def _end(self, attempt: _Attempt, obstacles: list[str]) -> None:
+        if obstacles and not attempt.verb.force:
+            if attempt.switch:
+                self._write("")
+            more = f"; and {len(obstacles) - NAMED_MAX} more" if obstacles[NAMED_MAX:] else ""
+            text = f"the tunnels stay off: {'; '.join(obstacles[:NAMED_MAX])}{more}. --force cuts such hosts off"
+            self._answer(NotReadyError(text))
+        else:
+            self._answer(SwitchedReport("on", self._write("on"), obstacles))
+
+    def _answer(self, answer: SwitchedReport | NotReadyError) -> None:
+        self._attempt = None
+        self._looking.stop()
+        self._switching_on.answer_all(answer)

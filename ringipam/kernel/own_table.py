@@ -1,0 +1,38 @@
+"""A table of nftables that belongs to the daemon. It is replaced as a whole, and outlasts the daemon."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from ringipam.kernel.firewall import output_of
+from ringipam.kernel.nftables import own_tables
+
+
+class OwnTable:
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._content: str | None = None
+        """None until the first call: the table may be there from an earlier run."""
+        self._listed: str | None = None
+        """How `nft` has shown the content."""
+
+    def keep(self, content: str) -> None:
+        """Write the table, unless it is as it was written. "" deletes it. Blocks, and raises OSError."""
+        if content == self._content and (not content or (self._listed and self._list() == self._listed)):
+            return
+        table = f"table inet {self._name}"
+        if content or self._name in own_tables():
+            new = f"{table} {{\n{content}\n}}\n" if content else ""
+            output_of("nft", "--file", "-", text=f"add {table}\ndelete {table}\n{new}")  # in one transaction
+        self._content, self._listed = content, self._list() if content else None
+
+    def _list(self) -> str | None:
+        with suppress(OSError):
+            return output_of("nft", "list", "table", "inet", self._name)
+        return None
+
+
+def members(elements: Iterable[object]) -> str:
+    """Return a set in the language of `nft`. It must not be empty."""
+    return f"{{ {', '.join(map(str, elements))} }}"
