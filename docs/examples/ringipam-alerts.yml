@@ -65,6 +65,15 @@ groups:
           summary: "A host of {{ $labels.job }} has been out of reach for 30 minutes"
           description: "`ringipam peers` names it. Remove it only if its machine is off for good."
 
+      - alert: RingipamNoHandshake
+        expr: ringipam_tunnel_hosts{state="no_handshake"} > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no tunnel to {{ $value }} of the other hosts"
+          description: "Their containers do not reach each other. `ringipam tunnels` there says why."
+
       # Without pools, as one that is not managed always looks full. The daemon warns of a pool that is nearly full.
       - alert: RingipamRangeNearlyFull
         expr: |

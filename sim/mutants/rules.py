@@ -6,7 +6,7 @@ from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.holders.admission import Admission
 from ringipam.core.holders.book import LeaseBook
 from ringipam.core.holders.holders import Holders
-from ringipam.core.holders.release_rules import check_not_lent
+from ringipam.core.holders.release_rules import check_not_in_tunnel, check_not_lent
 from ringipam.core.holders.table import AddressTable
 from ringipam.core.identity.commits import CommitHistory
 from ringipam.core.identity.history import History
@@ -460,5 +460,11 @@ MUTANTS = (
         "lent-block-is-released",
         "A block is released while a container engine still issues its addresses.",
         Edit(check_not_lent, "if lease.returned_by]:", "if False]:"),
+    ),
+    caught_by_tests(
+        "S44",
+        "tunnel-address-is-released",
+        "A host's address is released while its tunnel still has it.",
+        Edit(check_not_in_tunnel, "filter(is_tunnel_address, leases):", "():"),
     ),
 )

@@ -86,3 +86,12 @@ tests:
     promql_expr_test:
       - {eval_time: 19m, expr: 'count(ALERTS{alertname="RingipamPoolFullSoon", alertstate="firing"})', exp_samples: []}
       - {eval_time: 36m, expr: 'count(ALERTS{alertname="RingipamPoolFullSoon", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: a tunnel loses its handshake
+    interval: 1m
+    input_series:
+      - {series: 'ringipam_tunnel_hosts{job="ringipam", instance="h1", state="up"}', values: 2x9 1x20}
+      - {series: 'ringipam_tunnel_hosts{job="ringipam", instance="h1", state="no_handshake"}', values: 0x9 1x20}
+    promql_expr_test:
+      - {eval_time: 14m, expr: 'count(ALERTS{alertname="RingipamNoHandshake", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 16m, expr: 'count(ALERTS{alertname="RingipamNoHandshake", alertstate="firing"})', exp_samples: [{value: 1}]}

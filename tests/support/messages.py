@@ -76,6 +76,7 @@ from ringipam.core.wire.members import (
     PingRequest,
     Serving,
     Standing,
+    Tunnel,
     UsageFound,
     UsageQuery,
 )
@@ -146,6 +147,8 @@ def ranges(draw: st.DrawFn, least: int = 0) -> tuple[Cidr, ...]:
 claims = st.one_of(st.just(NOBODY), st.builds(Claim, counts, counts, peer_ids, peer_ids))
 segments = apart(Segment, claims)
 prints = apart(RangeFingerprint, st.binary(min_size=4, max_size=4))
+two = st.lists(widths, max_size=2).map(tuple)
+tunnels = st.builds(Tunnel, counts, st.integers(0, 65_535), digests, two, two, short_prose, some(words))
 positions = st.none() | st.builds(Position, words, counts, numbers)
 figures = st.dictionaries(widths, widths, max_size=4).map(lambda free: tuple(sorted(free.items())))
 spans = some(extents(Range))
@@ -164,6 +167,7 @@ members = st.builds(
     some(widths),
     spans,
     st.none() | st.builds(Serving, some(words), some(words), some(short_prose)),
+    st.none() | tunnels,
 )
 documents = some(
     st.builds(

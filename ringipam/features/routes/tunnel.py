@@ -222,7 +222,7 @@ class TunnelKeeper:
             yield f"this host has no tunnel, so its containers reach no other host: {self.problem}"
             return
         if self._no_address or not self._wanted.places:
-            why = self._no_address or "every range is closed, or is a pool"
+            why = self._no_address or NO_PLACE
             yield f"this host has no address in its tunnel, so it reaches only its own containers: {why}"
         reasons: dict[str, list[str]] = {}
         for host in self._silent():

@@ -59,6 +59,7 @@ PERMISSIONS = {
         GET /v1/ring
         GET /v1/routes
         GET /v1/status
+        GET /v1/tunnels
         GET /v1/why
         GET /ip
         GET /ip/{id}
@@ -109,6 +110,7 @@ PERMISSIONS = {
         GET /v1/tokens
         POST /v1/tokens
         DELETE /v1/tokens/{id}
+        POST /v1/tunnels
         DELETE /peer/{id}
     """,
 }

@@ -1,0 +1,151 @@
+"""The switch of the tunnels, and the lease of a host's address in them (S44). The tests take the daemons' part."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from support.holders import leased
+from support.nexthops import ask
+from support.worlds import with_old_host
+
+from ringipam.api.cluster import Leave, Prime
+from ringipam.api.leases import Allocate, Reconcile, Release
+from ringipam.api.views import ShowStatus
+from ringipam.core.wire.members import Tunnel
+from ringipam.errors import NotReadyError, RequestError
+from ringipam.features.routes.requests import FindRoutes, ReleaseTunnelAddress, SwitchTunnels, TellTunnel
+from ringipam.model.lease import STATIC, TUNNEL, VIA, check_new_holder
+from sim.world.cluster import World
+
+ON, OFF = SwitchTunnels("on", 5_000), SwitchTunnels("off", 5_000)
+
+
+def ring(*, checked: bool = True, **settings: dict[str, object]) -> World:
+    """Three hosts that keep routes, with further settings by host."""
+    world = World(hosts=3, start=False, checked=checked)
+    for name, host in world.hosts.items():
+        host.settings = replace(host.settings, **{"routes": "direct", **settings.get(name, {})})
+        host.start()
+    ask(world, "h1", Prime(10_000))
+    world.run_for(4_000)
+    return world
+
+
+def states(world: World) -> set[str]:
+    world.run_for(1_000)
+    return {ask(world, name, FindRoutes()).tunnels.state for name in world.hosts}
+
+
+def switch_on(world: World, verb: SwitchTunnels = ON, **said: dict[str, object]):
+    """Each daemon in `said` makes its interface, and says these things of it."""
+    request = world.ask("h1", verb)
+    assert states(world) == {"trying"}
+    for name, fields in said.items():
+        switch = ask(world, name, FindRoutes()).tunnels.switch
+        ask(world, name, TellTunnel(Tunnel(switch, 6783, name.encode() * 16)._replace(**fields)))
+    assert world.run_until(lambda: not request.open, 10_000)
+    return request.answer
+
+
+def warnings(world: World, host: str) -> str:
+    return " ".join(ask(world, host, ShowStatus())["warnings"])
+
+
+def test_a_ring_has_tunnels_only_if_a_founder_asks_for_them() -> None:
+    assert states(ring()) == {"off"}
+    assert states(ring(h1={"tunnels": True}, h2={"tunnels": True}, h3={"tunnels": True})) == {"on"}
+
+
+def test_the_option_in_a_running_ring_changes_nothing_and_warns() -> None:
+    world = ring()
+    world.crash("h1")
+    world.hosts["h1"].settings = replace(world.hosts["h1"].settings, tunnels=True)
+    world.restart("h1")
+    world.run_for(5_000)
+
+    assert states(world) == {"off"}
+    assert "nothing between containers is encrypted: run `ringipam tunnels on`" in warnings(world, "h1")
+
+
+def test_they_are_on_once_all_hosts_with_routes_have_shaken_hands_and_off_on_request() -> None:
+    world = ring(h3={"routes": "off"})
+
+    assert switch_on(world, h1={}, h2={})["changed"]
+    assert states(world) == {"on"}
+    assert not ask(world, "h2", ON)["changed"]
+    assert [ask(world, "h2", OFF)["changed"] for _ in range(2)] == [True, False]
+    assert states(world) == {"off"}
+
+
+@pytest.mark.parametrize(
+    ("third", "named"),
+    [
+        ({"h3": {"silent": ("h2",)}}, "h3 has no handshake with h2 (open UDP port 6783"),
+        ({"h3": {"key": b"", "problem": "the kernel has no WireGuard"}}, "h3 has no tunnel, as the kernel"),
+        ({}, "no answer from h3"),
+    ],
+)
+def test_a_host_without_a_tunnel_is_named_and_only_force_cuts_it_off(third: dict, named: str) -> None:
+    world = ring()
+
+    refusal = switch_on(world, h1={}, h2={}, **third)
+    assert isinstance(refusal, NotReadyError)
+    assert named in refusal.message
+    assert states(world) == {"off"}
+
+    assert named in switch_on(world, SwitchTunnels("on", 5_000, force=True), h1={}, h2={}, **third)["warnings"][0]
+    assert states(world) == {"on"}
+
+
+def test_what_hosts_have_said_in_an_earlier_attempt_does_not_count() -> None:
+    world = ring()
+    switch_on(world, h1={}, h2={}, h3={})
+    ask(world, "h1", OFF)
+
+    assert "no answer from h2" in switch_on(world, h1={}, h3={}).message
+
+
+def test_a_host_of_release_0_4_is_named_before_anything_is_written() -> None:
+    world = with_old_host("0.4")
+
+    assert "an earlier release runs on h3" in ask(world, "h1", ON).message
+    assert "tunnels/state" not in world.hosts["h1"].disk.durable.documents
+
+
+@pytest.mark.parametrize("settings", [{"insecure": True}, {"routes": "export"}], ids=str)
+def test_not_even_force_gives_tunnels_that_would_protect_nothing(settings: dict) -> None:
+    world = ring(h1=settings)
+
+    assert isinstance(ask(world, "h1", SwitchTunnels("on", 5_000, force=True)), RequestError)
+    assert states(world) == {"off"}
+
+
+def test_only_the_host_that_began_an_attempt_ends_it_after_a_crash() -> None:
+    world = ring()
+    world.ask("h1", SwitchTunnels("on", 30_000))
+    assert states(world) == {"trying"}
+    world.crash("h1")
+    world.run_for(60_000)
+    assert "h1 has not finished trying the tunnels" in warnings(world, "h2")
+
+    world.restart("h1")
+    world.run_for(5_000)
+
+    assert states(world) == {"off"}
+
+
+def test_only_the_daemon_ends_the_lease_of_the_tunnel() -> None:
+    world = ring(checked=False)  # the checkers know only the releases of users
+    lease = leased(ask(world, "h2", Allocate(TUNNEL, None, 5_000, STATIC, {VIA: TUNNEL})))
+
+    for verb in Release(TUNNEL), Release(TUNNEL, lease=lease.lease):
+        assert "in its tunnel" in ask(world, "h2", verb).message
+    assert not ask(world, "h2", Reconcile(frozenset(), 0)).leases
+    assert "removed from its tunnel" in ask(world, "h2", Leave(3_000, drop_leases=True)).message
+    assert list(world.hosts["h2"].disk.durable.leases.values()) == [lease]
+
+    ask(world, "h2", ReleaseTunnelAddress(lease.lease))
+    assert world.run_until(lambda: ask(world, "h2", ShowStatus())["state"] == "left", 20_000, 500)
+    with pytest.raises(RequestError):
+        check_new_holder(TUNNEL)
