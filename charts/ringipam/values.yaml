@@ -10,6 +10,10 @@ ipranges: [10.48.0.0/12]
 # A pod gets one address of each subnet. Without any, it gets one address of the default subnet.
 subnets: []
 
+# Connect the nodes by encrypted tunnels, as clouds need. The nodes need WireGuard in their kernels, and UDP port 6783.
+# This counts when the ring forms. In a ring that exists, also run `ringipam tunnels on`.
+tunnels: false
+
 # Hosts of the ring that are no nodes. The addresses of nodes come from the API server.
 peers: []
 

@@ -128,6 +128,7 @@ spec:
             - --name=$(NODE_NAME)
             - --advertise=$(NODE_IP)
             - --kubernetes-peers
+            # For encrypted tunnels between the nodes, this container and `install` get --tunnels.
           env:
             # At most 63 characters. Where nodes have longer names: fieldPath status.hostIP, also in `init`.
             - name: NODE_NAME

@@ -48,10 +48,17 @@ class Cluster:
     The API server runs on `control`, or else on the first node. Each node has the images of busybox and `ringipam`.
     """
 
-    def __init__(self, machines: Sequence[Machine], ringipam: str, control: Machine | None = None) -> None:
+    def __init__(
+        self,
+        machines: Sequence[Machine],
+        ringipam: str,
+        control: Machine | None = None,
+        *,
+        for_wireguard_go: bool = False,
+    ) -> None:
         self.machines: list[Machine] = []
         self.control = control or machines[0]
-        self._ringipam = ringipam
+        self._ringipam, self._for_wireguard_go = ringipam, for_wireguard_go
         self._connect(self.control)
         self._start_control_plane()
         self.add(*machines)
@@ -105,7 +112,7 @@ class Cluster:
     def _start_node(self, machine: Machine) -> None:
         containerd = Containerd(machine)
         containerd.prepare()
-        lend_programs(containerd)
+        lend_programs(containerd, for_wireguard_go=self._for_wireguard_go)
         containerd.launch()
         containerd.import_pause()
         containerd.import_image(image("docker.io/library/busybox:1.36"))
@@ -138,7 +145,7 @@ class Cluster:
         machine.start("kube-proxy", *known, *(f"--conntrack-{limit}=0" for limit in limits), log="log.kube-proxy")
 
 
-def lend_programs(containerd: Containerd) -> None:
+def lend_programs(containerd: Containerd, *, for_wireguard_go: bool = False) -> None:
     """Mount Python, ringipam, iptables and the standard plugins of this system into all containers.
 
     The image of the tests lacks them. As the runtime adds the mounts, charts and manifests are installed unchanged.
@@ -153,6 +160,11 @@ def lend_programs(containerd: Containerd) -> None:
     spec = json.loads(containerd("oci", "spec"))
     for inside, outside in lent.items():
         spec["mounts"].append({"destination": inside, "source": outside, "type": "bind", "options": ["rbind", "ro"]})
+    if for_wireguard_go:  # the chart needs the kernel's WireGuard, which the machine of the test may lack
+        tun = {"type": "c", "major": 10, "minor": 200}
+        spec["linux"]["devices"] = [{"path": "/dev/net/tun", "fileMode": 0o666, **tun}]
+        spec["linux"]["resources"]["devices"].append({"allow": True, "access": "rw", **tun})
+        spec["mounts"].append({"destination": "/run/wireguard", "source": "tmpfs", "type": "tmpfs"})
     containerd.machine.write("/etc/containerd/base.json", json.dumps(spec))
     containerd.machine.write("/etc/containerd/config.toml", CONTAINERD_CONFIG + RUNTIME)
 

@@ -46,6 +46,7 @@ def test_the_plain_manifest_sets_no_password_and_removes_no_node() -> None:
         ([*VALUES, "--set=iprange=10.0.0.0/16"], "iprange"),
         ([*VALUES, "--set=ipranges={10.0.0.0}"], "ipranges"),
         ([*VALUES, "--set-string=removeDeletedNodes=false"], "removeDeletedNodes"),
+        ([*VALUES, "--set-string=tunnels=false"], "tunnels"),
         ([*VALUES, "--set=removeDeletedNodes=true", "--set=nameField=status.hostIP"], "leave nameField alone"),
     ],
 )
@@ -80,6 +81,17 @@ def test_values_reach_the_commands_and_their_files() -> None:
     assert json.loads(files["status.json"])["ipam"]["ranges"] == [[{"subnet": one}] for one in ranges]
     assert {container["image"] for container in containers} == {"localhost/ours:7"}
     assert "/home/kubernetes/bin" in [volume.get("hostPath", {}).get("path") for volume in pod["volumes"]]
+
+
+def test_tunnels_are_off_by_default_and_need_no_more_rights() -> None:
+    plain, tunnelled = (one["DaemonSet"]["spec"]["template"]["spec"] for one in (rendered(), rendered(tunnels=True)))
+
+    for kind in "initContainers", "containers":
+        assert "--tunnels" not in plain[kind][0]["args"]
+        assert build_parser().parse_args(tunnelled[kind][0]["args"]).tunnels
+        tunnelled[kind][0]["args"].remove("--tunnels")
+    assert tunnelled["containers"][0]["ports"].pop()["protocol"] == "UDP"
+    assert tunnelled == plain
 
 
 def test_changed_settings_restart_the_daemons() -> None:

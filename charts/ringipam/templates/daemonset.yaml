@@ -64,6 +64,9 @@ spec:
             - --plugins-from=/usr/local/lib/cni
             # What is here counts, whatever somebody changed on the node.
             - --force
+            {{- if .Values.tunnels }}
+            - --tunnels
+            {{- end }}
             {{- range .Values.subnets }}
             - --subnet={{ . }}
             {{- end }}
@@ -83,6 +86,10 @@ spec:
             - --name=$(NODE_NAME)
             - --advertise=$(NODE_IP)
             - --kubernetes-peers
+            # For encrypted tunnels between the nodes, this container and `install` get --tunnels.
+            {{- if .Values.tunnels }}
+            - --tunnels
+            {{- end }}
             {{- if .Values.removeDeletedNodes }}
             - --kubernetes-remove-deleted
             {{- end }}
@@ -97,6 +104,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
           ports:
             - {name: peers, containerPort: 6783, hostPort: 6783, protocol: TCP}
+            {{- if .Values.tunnels }}
+            - {name: tunnels, containerPort: 6783, hostPort: 6783, protocol: UDP}
+            {{- end }}
           lifecycle:
             postStart:
               exec:

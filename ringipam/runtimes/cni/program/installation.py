@@ -12,6 +12,7 @@ from pathlib import Path
 
 from ringipam.errors import RequestError
 from ringipam.model.cni_files import CONFLIST, SUFFIXES
+from ringipam.model.paths import mtu_inside
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.cni.call import NAME
 from ringipam.runtimes.cni.program.conflist import TYPE, Network, is_ours
@@ -53,6 +54,7 @@ def plan(
     subnets: Sequence[str] = (),
     routed: bool | None = None,
     mtu: int | None = None,
+    for_tunnels: bool = False,
     masquerades: bool = True,
     by_namespace: bool = False,
     force: bool = False,
@@ -62,8 +64,9 @@ def plan(
 
     The program goes to `bin_dir`. It asks the daemon at `socket`, and stores releases in `cni_dir` while there is no
     answer. With `conf_dir` there is also a `Network`. If `routed` is None, the daemon decides. If `mtu` is None, the
-    host's routes decide. Without `force`, only files that ringipam wrote are replaced. Standard plugins that
-    the network needs, and that `bin_dir` lacks, are copied from `plugins_from`.
+    host's routes decide, and `for_tunnels` leaves room for tunnels that are still to come. Without `force`, only files
+    that ringipam wrote are replaced. Standard plugins that the network needs, and that `bin_dir` lacks, are copied from
+    `plugins_from`.
     """
     paths = _as_bytes("--socket", socket, SOCKET), _as_bytes("--cni-dir", cni_dir, DIRECTORY)
     if not NAME.fullmatch(name):
@@ -84,7 +87,9 @@ def plan(
         raise RequestError("a bridge has only one IPv4 gateway: choose --network routed, or one IPv4 subnet")
     if by_namespace and not routed:
         raise RequestError("--by-namespace needs --network routed, as a bridge has only one IPv4 gateway")
-    mtu = mtu or mtu_of_the_way_out(ring, ring.subnets(subnets))
+    if mtu is None:
+        mtu = mtu_of_the_way_out(ring, ring.subnets(subnets))
+        mtu = mtu_inside(mtu) if for_tunnels and not ring.tunnel_mtu else mtu
     network = Network(name, subnets, routed, mtu, masquerades, by_namespace)
     conflist = _planned(conf_dir / CONFLIST, f"{json.dumps(network.conflist(), indent=2)}\n".encode(), 0o644)
     if not force and not _is_replaceable(conflist, is_ours):
