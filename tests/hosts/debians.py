@@ -32,6 +32,7 @@ from terminals import Terminal
 from packages import system, tools
 from packages.machine import Machine, add_packages, disk, switched_on
 from ringipam.kernel.namespaces import add_namespace, remove_namespace
+from ringipam.kernel.wireguard import is_in_kernel
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "runtimes"))
 
@@ -128,7 +129,7 @@ class Debian:
 
     def wait_for_routes(self) -> None:
         """A host gets its cable only after the boot, and `ping` sends one packet."""
-        until(f"{self.name} has its routes", lambda: "via" in self.run("ringipam routes --no-test"), 60)
+        until(f"{self.name} has its routes", lambda: " dev " in self.run("ringipam routes --no-test"), 60)
 
 
 @dataclass(frozen=True)
@@ -250,19 +251,23 @@ def type_example(hosts: Sequence[Debian], page: str, word: str) -> list[str]:
     return [hosts[index].run(line) for index, line in example(page, word)]
 
 
-def install(hosts: Sequence[Debian], *questions: str, page: str = "README.md") -> list[str]:
+def install(hosts: Sequence[Debian], *questions: str, page: str = "README.md", tunnels: bool = False) -> list[str]:
     """Type the page's `apt install` and `setup`. Returns the screen of each `setup`.
 
-    All questions get their default answers. `questions` has a part of each question that the hosts' software adds.
+    All questions get their default answers, but tunnels are declined without `tunnels`. `questions` has a part of each
+    question that the hosts' software adds.
     """
     screens = []
     for index, line in example(page, "ringipam setup"):
         terminal = hosts[index].type(line)
         if is_setup := line.startswith("ringipam"):
             password = hosts[0].run("cat /etc/ringipam/password") if index else ""
-            first = [("Password", password)] if index else [("Other hosts", ""), ("Addresses for containers", "")]
+            founding = ("Other hosts", ""), ("Addresses for containers", ""), ("tunnels", "" if tunnels else "n")
+            first = [("Password", password)] if index else [*founding]
             for question, answer in (*first, *((further, "") for further in questions), ("continue?", "y")):
                 terminal.answer(question, answer)
+            if index and tunnels and not is_in_kernel():
+                terminal.answer("continue? [Y/n]", "")
         assert terminal.end() == 0, terminal.screen
         if is_setup:
             screens.append(terminal.screen)

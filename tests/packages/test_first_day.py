@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -39,6 +40,10 @@ SHOWN = "10.32.1.2"
 DOCKER_PAGE, LAN_PAGE = "docs/docker.md", "docs/lan-addresses.md"
 SERVE = "busybox httpd -f -p 80 -h /etc"
 """The image and the command of a container that serves /hostname."""
+LEFT_OVER = """
+{ ip link; nft list ruleset; iptables-save; ip6tables-save; } 2>&1 | grep -i ringipam || true
+pgrep -l wireguard-go || true; find /etc/systemd/system -name 'ringipam*'
+"""
 
 
 @pytest.fixture(scope="module")
@@ -52,8 +57,8 @@ def make(package: Path, tmp_path: Path) -> Iterator[Make]:
         yield lambda system: stack.enter_context(two_hosts(system, package, tmp_path))
 
 
-def set_up(hosts: Hosts, *questions: str, page: str = "README.md") -> None:
-    for screen in install(hosts, *questions, page=page):
+def set_up(hosts: Hosts, *questions: str, page: str = "README.md", tunnels: bool = False) -> None:
+    for screen in install(hosts, *questions, page=page, tunnels=tunnels):
         assert "warning" not in screen
 
 
@@ -108,6 +113,45 @@ def test_the_readme_with_docker(make: Make, system: System) -> None:
     ping(host2, "docker", "bridge", OUTSIDE)
     host1.run("apt-get purge -y ringipam")
     assert host1.run("find /etc -name '*ringipam*'; id -nG ringipam") == "ringipam"
+
+
+@pytest.mark.feature("dns")
+def test_the_readme_in_a_cloud_with_docker_28(make: Make) -> None:
+    lan = make(DOCKER_28)
+    hosts = host1, host2 = lan.hosts
+    lan.drop_foreign_addresses()
+    host1.run("mkdir -m 700 /run/wireguard; touch /run/wireguard/other.sock")  # of another user of wireguard-go
+
+    set_up(hosts, *DOCKER_QUESTIONS, tunnels=True)
+    assert host1.run("stat -c '%U %a' /run/wireguard; ls /run/wireguard") == "root 700\nother.sock"
+    run_example(hosts, "docker")
+
+    host1.run("docker update --restart always c1")
+    for host in hosts:
+        host.run("ringipam setup --yes --dns --read-docker-api --docker-bridge; systemctl restart docker")
+    host2.run("docker run -d --restart always --name c2 --network web busybox sleep 1d")
+    host2.run("docker run -d --restart always --name plain -h shell.ringipam.internal busybox sleep 1d")
+
+    def check_names() -> None:
+        for host, source, name in (host2, "c2", "c1"), (host1, "c1", "c2"), (host1, "c1", "shell"):
+            command = f"docker exec {source} ping -c 1 -w 2 -s 1300 {name}.ringipam.internal"
+            until(f"{source} reaches {name}", partial(host.succeeds, command), 60)
+
+    check_names()
+    for host in hosts:
+        host.reboot()
+        check_names()
+    ping(host2, "docker", "web", OUTSIDE)
+    assert host1.run("ps -o user= -p $(systemctl show --value -p MainPID ringipam)") == "ringipam"
+    until("no host warns", lambda: host1.warnings() == host2.warnings() == [], 60)
+
+    host2.run("docker rm -f c2 plain; docker network rm web")
+    host2.run("ringipam dns disconnect-docker --yes; systemctl restart docker; ringipam dns disconnect-docker --yes")
+    host2.run("ringipam uninstall --yes --delete-data")
+    assert host2.run(LEFT_OVER) == ""
+    assert host2.run("systemctl show --value -p DropInPaths ringipam") == ""
+    host1.run("apt-get purge -y ringipam")
+    assert host1.run(LEFT_OVER) == ""
 
 
 @pytest.mark.feature("podman")

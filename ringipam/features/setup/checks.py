@@ -35,6 +35,7 @@ FIREWALLS = {
 }
 """The commands that list the rules, each with what shows that incoming packets are filtered."""
 OPENED = rf"dports? .*\b{PORT_DEFAULT}\b.*(?i:accept)"
+PROTOCOL = r"\b(?:tcp|udp)\b"
 
 
 class Way(NamedTuple):
@@ -102,15 +103,22 @@ def _clock_ahead_s(address: int, wall_s: Callable[[], float]) -> float | None:
     return None
 
 
-def firewall_warnings() -> list[str]:
+def firewall_warnings(protocol: str) -> list[str]:
     """Warn if this host filters incoming packets, and no rule names the port. Only another host could tell for sure."""
     for command, filters in FIREWALLS.items():
         with suppress(OSError, subprocess.TimeoutExpired):
             rules = subprocess.run(command, capture_output=True, text=True, timeout=10, check=False).stdout
-            if re.search(filters, rules, re.DOTALL) and not re.search(OPENED, rules):
+            if re.search(filters, rules, re.DOTALL) and not is_opened(rules, protocol):
+                port = f"{PORT_DEFAULT}/{protocol}"
                 return [
-                    f"this host's firewall has no rule that accepts TCP port {PORT_DEFAULT}, so other hosts may not"
-                    f" reach it. Open it, for example with `ufw allow {PORT_DEFAULT}/tcp`, or `firewall-cmd --permanent"
-                    f" --add-port={PORT_DEFAULT}/tcp && firewall-cmd --reload`"
+                    f"this host's firewall has no rule that accepts {protocol.upper()} port {PORT_DEFAULT}, so other"
+                    f" hosts may not reach it. Open it, for example with `ufw allow {port}`, or `firewall-cmd"
+                    f" --permanent --add-port={port} && firewall-cmd --reload`"
                 ]
     return []
+
+
+def is_opened(rules: str, protocol: str) -> bool:
+    """Whether a rule accepts the port for `tcp` or `udp`. A rule that names neither counts for both."""
+    named = (re.findall(PROTOCOL, rule) for rule in rules.splitlines() if re.search(OPENED, rule))
+    return any(not protocols or protocol in protocols for protocols in named)

@@ -16,8 +16,8 @@ SETUP = (
     " --iprange and all others as PEERs. It checks the port, the clock and the packet size to each PEER, writes"
     " /etc/ringipam/ringipam.toml and /etc/ringipam/password, adds the user and the systemd unit unless a package has,"
     " and starts the service; without systemd, a background process. It connects Docker if that is installed, and"
-    " offers CNI, DNS and the page; with --yes these need their options. It ends with an address, leased to the id"
-    " `setup`. An existing configuration is never changed, so it is safe to repeat."
+    " offers tunnels, CNI, DNS and the page; with --yes these need their options. It ends with an address, leased to"
+    " the id `setup`. An existing configuration is never changed, so it is safe to repeat."
 )
 UNINSTALL = (
     "Run it as root. The host leaves the ring first, which is refused while containers have addresses here. Then the"
@@ -71,6 +71,7 @@ def add_commands(commands: Commands) -> None:
             about="verify if machines are restored from snapshots, as with `launch` (trust)",
             choices=("trust", "verify"),
         ),
+        flag("--tunnels", "give a new ring encrypted tunnels, and prepare this host for them; a first host asks"),
         flag("--use-data", f"continue with the ring and the leases in {SYSTEM_DATA}, if there is no configuration"),
         flag("--no-docker", "do not connect Docker"),
         flag(

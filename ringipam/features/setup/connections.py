@@ -65,6 +65,7 @@ class Connections:
         self.connected: list[str] = []
         """For --json. It includes what an earlier `setup` has connected."""
         self.next_steps: list[str] = []
+        self._has_installed_cni = False
         has_docker = find_program("dockerd") is not None
         if has_docker and not options.no_docker:
             self._docker()
@@ -151,6 +152,12 @@ class Connections:
         self._record.save()
         done = json.loads(service.run(*program(), "cni", "install", "--socket", str(SYSTEM_SOCKET), "--json"))
         self._dialogue.warn(done["warnings"])
+        self._has_installed_cni = True
+
+    def fit_into_tunnels(self) -> None:
+        """Give a new CNI network the MTU of the tunnels. It was installed before this host had a ring."""
+        if self._has_installed_cni:
+            self._install_cni()
 
     # ── DNS ──────────────────────────────────────────────────────────────────────────────────────
 

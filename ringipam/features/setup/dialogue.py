@@ -54,14 +54,20 @@ class Dialogue:
 
         return self.ask(f"{question}? [{'Y/n' if default else 'y/N'}]", parse)
 
-    def carry_out(self, steps: Sequence[Step]) -> None:
-        """Show the steps, and do them if the user agrees. With --dry-run, only show them."""
+    def carry_out(self, steps: Sequence[Step], declined: str = "") -> None:
+        """Show the steps, and do them if the user agrees. With --dry-run, only show them.
+
+        If earlier steps were done, `declined` is the error for a user who does not agree.
+        """
         if steps and (self._options.dry_run or self.can_ask):
             self.say("this would:" if self._options.dry_run else "this will:")
             for step in steps:
                 self.say(f"  {step.text}")
         if steps and not self._options.dry_run:
-            confirm(self._options, "continue")
+            if not declined:
+                confirm(self._options, "continue")
+            elif self.can_ask and not self.agrees("continue", default=True):
+                raise RequestError(declined)
             for step in steps:
                 waits_for(f"this step: {step.text}")
                 carry_out(step)

@@ -15,13 +15,15 @@ import tomli_w
 
 from ringipam import Client
 from ringipam.api import legacy
+from ringipam.client.tunnels import tunnel_mtu
 from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.members.election import FOUNDED_ALONE
 from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError, RingIpamError
-from ringipam.features.setup import checks, greetings, paths, routers, service
+from ringipam.features import FEATURES
+from ringipam.features.setup import checks, greetings, paths, routers, service, tunnels
 from ringipam.features.setup.connections import Connections
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step, alone_as_root, digest
@@ -49,6 +51,11 @@ PLANS = {
 PASSED_ON = "exclude", "subnet", "on_restart"
 """Options of `launch` that must hold from the first start on."""
 NO_SYSTEMD = "systemd does not run here, so nothing restarts the daemon: run `ringipam setup` again after a reboot"
+NO_TUNNELS = (
+    "--tunnels was given, but the ring has no tunnels, so nothing between containers is encrypted: run"
+    " `ringipam tunnels on`"
+)
+NO_ROUTES = "--tunnels does nothing, as this host runs with --routes off, or may not change routes"
 
 
 def set_up(options: Namespace) -> None:
@@ -66,29 +73,45 @@ class _Setup:
         self._is_running = service.daemon_process() is not None
         self._steps: list[Step] = []
         self._given = {name: value for name in PASSED_ON if (value := getattr(options, name)) is not None}
+        self._wants_tunnels: bool = options.tunnels
 
     def run(self) -> None:
         options, dialogue = self._options, self._dialogue
+        if options.tunnels and "routes" not in FEATURES:
+            raise RequestError("--tunnels needs the feature `routes`, which this installation lacks")
         if not self._is_running:
             self._steps += service.preparations(self._record)
         config, role, survey = self._configured() if os.path.lexists(CONFIG) else self._new()
-        dialogue.warn(checks.firewall_warnings())
+        dialogue.warn(checks.firewall_warnings("tcp"))
+        is_prepared = self._wants_tunnels or self._is_in_tunnels()
+        rights = self._for_tunnels() if is_prepared else []
         connections = Connections(options, dialogue, self._record)
         self._steps += routers.protections(self._record) if self._has_ipv6(role) else ()
-        self._steps += [*connections.before_the_start, *self._start(connections), *connections.after_the_start]
+        start = self._start(has_changes=connections.change_the_daemon or bool(rights))
+        self._steps += [*rights, *connections.before_the_start, *start, *connections.after_the_start]
         dialogue.carry_out(self._steps)
         found: dict[str, object] = {"ranges": list(map(str, role.ranges)), "cluster": role.cluster or None}
         lines: list[str] = []
         tested: list[paths.Path] = []
         if not options.dry_run:
+            self._is_running = True
             with Client(SYSTEM_SOCKET) as daemon:
                 lease = self._address(daemon)
-                address, status = lease.interface, daemon.status()
-                tested = paths.check_paths(daemon, lease.at)
+            if (in_tunnels := self._is_in_tunnels()) and not is_prepared:
+                self._follow_into_tunnels()
+            with Client(SYSTEM_SOCKET) as daemon:
+                if in_tunnels:
+                    tested, status = tunnels.check_handshakes(daemon), daemon.status()
+                    connections.fit_into_tunnels()
+                else:
+                    status, tested = daemon.status(), paths.check_paths(daemon, lease.at)
             dialogue.warn(text for text in status["warnings"] if text != FOUNDED_ALONE)
-            paths.tell(dialogue, tested)
+            if options.tunnels and not in_tunnels and not any("--tunnels" in text for text in status["warnings"]):
+                dialogue.warn([NO_TUNNELS if status["routes"] != "off" else NO_ROUTES])
+            paths.tell(dialogue, tested, in_tunnels=in_tunnels)
+            address = lease.interface
             ranges = [one["range"] for one in status["ranges"]]
-            found = {"ranges": ranges, "cluster": status["cluster"], "address": address}
+            found = {"ranges": ranges, "cluster": status["cluster"], "address": address, "tunnels": in_tunnels}
             lines += connections.next_steps
             if role.kind == "first":
                 there = f"run `ringipam setup {config.name}` there"
@@ -102,6 +125,7 @@ class _Setup:
             "role": role.kind,
             "service": "systemd" if service.has_systemd() else "background",
             "address": None,
+            "tunnels": None,
             **found,
             "connected": connections.connected,
             "hosts": survey.hosts,
@@ -114,15 +138,37 @@ class _Setup:
         has_ring = self._is_running or (SYSTEM_DATA / DATABASE).exists()
         return any(one.family == 6 for one in (*role.ranges, *(self._ranges_of_the_ring() if has_ring else ())))
 
-    def _start(self, connections: Connections) -> Iterator[Step]:
+    def _start(self, *, has_changes: bool) -> Iterator[Step]:
         if not self._is_running:
             self._dialogue.warn([] if service.has_systemd() else [NO_SYSTEMD])
             yield service.starting(self._record)
         elif "service" in self._record.made:
-            if connections.change_the_daemon or self._record.restart_is_due:
+            if has_changes or self._record.restart_is_due:
                 yield service.restarting(self._record)
-        elif connections.change_the_daemon:
+        elif has_changes:
             self._dialogue.warn(["`setup` has not started this daemon: restart it yourself, to apply the new settings"])
+
+    # ── tunnels ──────────────────────────────────────────────────────────────────────────────────
+
+    def _is_in_tunnels(self) -> bool:
+        if not self._is_running or "routes" not in FEATURES:
+            return False
+        with Client(SYSTEM_SOCKET) as daemon:
+            return tunnel_mtu(daemon) is not None
+
+    def _for_tunnels(self) -> list[Step]:
+        self._dialogue.warn([*checks.firewall_warnings("udp"), *tunnels.warnings()])
+        return list(tunnels.rights(self._record))
+
+    def _follow_into_tunnels(self) -> None:
+        """Prepare a host that has just found tunnels in its ring."""
+        if steps := self._for_tunnels():
+            self._dialogue.say("the ring has tunnels, and this host's kernel has no WireGuard")
+            steps += self._start(has_changes=True)
+            self._dialogue.carry_out(steps, declined="this host has joined, but has no tunnel: repeat `ringipam setup`")
+            self._steps += steps
+            with Client(SYSTEM_SOCKET) as daemon:
+                self._address(daemon)
 
     # ── a host without a configuration ───────────────────────────────────────────────────────────
 
@@ -156,12 +202,15 @@ class _Setup:
             self._as_given(role.ranges)
         except RequestError:  # its advice is for `launch`
             raise RequestError(f"--exclude or --subnet lies outside the ring's {listed(role.ranges)}") from None
+        self._wants_tunnels = options.tunnels or (role.kind == "first" and tunnels.are_wanted(dialogue))
         dialogue.say(PLANS[role.kind].format(listed(role.ranges)))
         if not PASSWORD.exists():
             write = partial(replace_file, PASSWORD, password)
             self._steps.append(self._record.making("password", f"write {PASSWORD}", write))
         settings: dict[str, object] = {"name": config.name, "password_file": str(PASSWORD), "peers": peers}
         settings |= {"init": "observer"} if role.kind == "join" else {"iprange": list(map(str, role.ranges))}
+        if self._wants_tunnels:  # release 0.4 refuses the setting, also as `false`
+            settings["tunnels"] = True
         text = (HEADER + tomli_w.dumps(settings | self._given)).encode()
         self._record.config_sha256, self._record.has_settings = digest(text), bool(self._given)
         self._steps.append(self._record.making("config", f"write {CONFIG}", partial(replace_file, CONFIG, text, 0o644)))
@@ -242,6 +291,7 @@ class _Setup:
         if config.password_file is not None:
             _check_password(self._given_password(), config.password_file.read_bytes(), config.password_file)
         self._dialogue.say(f"{CONFIG} exists, and is used as it is")
+        self._wants_tunnels |= config.tunnels and not (SYSTEM_DATA / DATABASE).exists()
         if not (self._is_running or (SYSTEM_DATA / DATABASE).exists()) and _begins_alone(config):
             self._check_first_start()
             self._dialogue.say(PLANS["first"].format(listed(config.ranges)))

@@ -91,14 +91,16 @@ def _answering_this_host(targets: set[int]) -> set[int]:
     return {target for source, group in groups.items() for target in answering(source, group)}
 
 
-def tell(dialogue: Dialogue, paths: list[Path]) -> None:
+def tell(dialogue: Dialogue, paths: list[Path], *, in_tunnels: bool) -> None:
     """Say what was found, in one line for all hosts with the same result."""
     groups: dict[tuple[str, str], list[str]] = {}
     for path in paths:
         groups.setdefault((path.result, path.detail), []).append(path.host)
     for (result, detail), names in groups.items():
         hosts = names_text(names)
-        if result == "ok":
+        if result == "ok" and in_tunnels:
+            dialogue.say(f"encrypted tunnels connect this host with {hosts}")
+        elif result == "ok":
             dialogue.say(f"packets with addresses of the cluster pass between this host and {hosts}")
         elif result == "failed":
             dialogue.warn([f"containers of this host will not reach those of {hosts}: {detail}"])

@@ -13,7 +13,7 @@ from ringipam import Client
 from ringipam.core.holders.release_rules import check_not_lent
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features import FEATURES
-from ringipam.features.setup import routers, service
+from ringipam.features.setup import routers, service, tunnels
 from ringipam.features.setup.connections import disconnections
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import (
@@ -32,7 +32,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
-from ringipam.model.lease import SETUP, Lease, with_helpers
+from ringipam.model.lease import SETUP, Lease, is_tunnel_address, with_helpers
 from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
@@ -61,7 +61,7 @@ def uninstall(options: Namespace) -> None:
             leaves = any(step.text == LEAVE for step in steps)
             remaining = [] if leaves or options.drop_leases else leases
             steps += [*disconnections(record, dialogue, remaining, kept), *routers.resets(record, dialogue)]
-            steps += _removals(record, kept)
+            steps += [*tunnels.resets(), *_removals(record, kept)]
         elif options.delete_data and (SYSTEM_DATA / DATABASE).exists():
             if service.daemon_process() is None and has_left(inspect(SYSTEM_DATA).stored):
                 steps = [Step(f"delete the data in {SYSTEM_DATA}", _delete_data)]
@@ -108,9 +108,9 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
         by_routes = [lease for lease in leases if lease.ticket]
         managed = [parse_cidr(one["range"]) for one in status["ranges"]]
-        may_have_leases = status["leases"] > sum(lease.id == SETUP for lease in leases)
+        may_have_leases = status["leases"] > sum(map(_has_no_user, leases))
         # `status` does not count users, machines and devices, which outlive every host but the last.
-        has_last_users = any(lease.class_ != "group" and lease.id != SETUP for lease in last_known)
+        has_last_users = any(lease.class_ != "group" and not _has_no_user(lease) for lease in last_known)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
         if is_member and status["state"] == "fenced" and not options.no_leave:
             raise RequestError(
@@ -140,6 +140,11 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
     yield Step("stop the daemon", service.stop)
     if not (is_member or may_have_leases) and "routes" in FEATURES:
         yield Step("remove the routes and firewall rules of ringipam", partial(_remove_routes, dialogue))
+
+
+def _has_no_user(lease: Lease) -> bool:
+    """Whether nothing uses the address once the daemon and its tunnel are gone."""
+    return lease.id == SETUP or is_tunnel_address(lease)
 
 
 def _what_stays(*, is_member: bool) -> Iterator[str]:
@@ -181,7 +186,7 @@ def _leave(options: Namespace) -> None:
     waits_for_daemon(partial(Client, SYSTEM_SOCKET))
     with Client(SYSTEM_SOCKET) as daemon:
         leases = with_helpers(daemon.leases())
-        has_containers = any(lease.class_ == "container" and lease.id != SETUP for lease in leases)
+        has_containers = any(lease.class_ == "container" and not _has_no_user(lease) for lease in leases)
         first = [] if has_containers else [one for one in leases if one.id == SETUP]  # `leave` refuses, or drops all
         _release(first)
         try:
@@ -203,6 +208,8 @@ def _remove_routes(dialogue: Dialogue) -> None:
 def _removals(record: Record, kept: list[Path]) -> Iterator[Step]:
     if "unit" in record.made and service.UNIT.exists():
         yield Step(f"remove {service.UNIT}", _remove_unit)
+    elif str(service.DROP_IN) in record.files and service.has_systemd():
+        yield Step("reload the units of systemd", partial(service.run, "systemctl", "daemon-reload"))
     for thing, path in ("config", CONFIG), ("password", PASSWORD), ("log", service.LOG):
         if thing in record.made and path.exists() and path not in kept:
             yield Step(f"remove {path}", path.unlink)

@@ -25,6 +25,7 @@ from ringipam.terminal.unit import program, unit_problem, unit_text
 USER = "ringipam"
 NAME = "ringipam.service"
 UNIT = Path("/etc/systemd/system") / NAME
+DROP_IN = Path(f"{UNIT}.d/wireguard-go.conf")
 PACKAGED = tuple(Path(prefix, "lib/systemd/system", NAME) for prefix in ("/usr/local", "/usr", "/"))
 LOG = Path("/var/log/ringipam.log")
 """Of the background process."""
@@ -107,7 +108,8 @@ def restarting(record: Record) -> Step:
         stop()
         starting(record).run()
 
-    return Step("restart the daemon, which running containers do not notice", restart)
+    effect = "interrupts any tunnels of wireguard-go" if DROP_IN.exists() else "running containers do not notice"
+    return Step(f"restart the daemon, which {effect}", restart)
 
 
 def _create_log() -> None:

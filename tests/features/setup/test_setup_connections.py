@@ -103,7 +103,10 @@ def test_cni_and_the_page_are_offered_and_undone(host: Installation) -> None:
     host.pretend_programs("containerd")
     host.shell("mkdir -p /etc/cni/net.d; touch /etc/cni/net.d/20-other.conf")
     terminal = host.type("setup", "--iprange", "10.9.0.0/24")
-    for question, answer in ("Other hosts", ""), ("by name (DNS)", ""), ("Serve a page", "y"), ("continue?", "y"):
+    terminal.answer("Other hosts", "")
+    if "routes" in FEATURES:
+        terminal.answer("encrypted tunnels", "n")
+    for question, answer in ("by name (DNS)", ""), ("Serve a page", "y"), ("continue?", "y"):
         terminal.answer(question, answer)
     assert terminal.end() == 0, terminal.screen
     assert "containerd" not in terminal.screen, "it has a network"
