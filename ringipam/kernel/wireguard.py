@@ -264,6 +264,8 @@ class _InProgram(Device):
                     peer.handshake_s = int(value)
                 case "allowed_ip":
                     peer.allowed.add(parse_cidr(value))
+                case _:
+                    pass
         return State(key, port, peers)
 
     def start(self, port: int) -> None:
