@@ -38,6 +38,9 @@ BY_HAND = 4
 METRIC = 6783
 """Of all our routes, as another metric makes a second route to the same prefix. Other programs use lower ones, so their
 routes to the same prefix have priority, and ours never replaces them."""
+BACKSTOP = METRIC + 1
+"""The metric of an `unreachable` route behind each route into a tunnel. The kernel deletes the routes of an interface
+that goes, as when `wireguard-go` ends with the service. The default route would then carry the packets unencrypted."""
 
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
 SO_RCVBUFFORCE = 33

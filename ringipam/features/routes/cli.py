@@ -122,8 +122,9 @@ def _remove(options: Namespace) -> None:
         nftables.withdraw()
     except OSError as error:
         raise RequestError(f"cannot remove routes: {error.strerror or error}") from None
-    text = f"removed {count_text(len(found), 'route')} and the firewall rules of ringipam"
-    print_answer(options, {"removed": [str(route.destination) for route in found]}, text)
+    removed = list(dict.fromkeys(str(route.destination) for route in found))  # a tunnel has two for each prefix
+    text = f"removed {count_text(len(removed), 'route')} and the firewall rules of ringipam"
+    print_answer(options, {"removed": removed}, text)
 
 
 def _tunnels(options: Namespace) -> None:

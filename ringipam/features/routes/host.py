@@ -44,7 +44,7 @@ from ringipam.host.upkeep import Problems, answer_to, running
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.netlink import INTERFACES, ROUTES, RULES, Changes, Netlink
 from ringipam.kernel.opening import Opening
-from ringipam.kernel.routes import Route, Way, delete_route, put_route, reaches_elsewhere, routes
+from ringipam.kernel.routes import BACKSTOP, Route, Way, delete_route, put_route, reaches_elsewhere, routes
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
 from ringipam.model.address import TICKETS, Cidr, address_text, enclosing, family_of
 from ringipam.model.config import parse_endpoint
@@ -402,11 +402,9 @@ class RouteKeeper:
         Where no route is known, the kernel keeps its own, which may be the one from before a restart.
         """
         ranges = [one.range for one in (*self._ranges, *self._found.retired)]
-        there = {
-            route.destination: route
-            for route in routes(self._netlink)
-            if any(route.destination.start in one for one in ranges)
-        }
+        found = [route for route in routes(self._netlink) if any(route.destination.start in one for one in ranges)]
+        backstops = {route.destination: route for route in found if route.metric == BACKSTOP}
+        there = backstops | {route.destination: route for route in found if route.metric != BACKSTOP}
         self._refused = {}
         published = self._published()
         needed = [entry for entry in (*self._own, *self._others) if entry.prefix not in published]
@@ -417,6 +415,8 @@ class RouteKeeper:
         if is_shared:
             unneeded &= self._kept
         missing = [route for prefix, _, route, _ in needed if route is not None and there.get(prefix) != route]
+        tunnelled = {entry.prefix for entry in self._others} - published if self._is_tunnelled else set()
+        missing += [Route(prefix, metric=BACKSTOP) for prefix in tunnelled - backstops.keys()]
         # OSPFv2 names a prefix by its first or last address. A routing daemon drops a new one whose name is taken.
         ends = {end for route in missing for end in _ends(route.destination)} if self.mode == "export" else set()
         in_the_way = {prefix for prefix in unneeded if not ends.isdisjoint(_ends(prefix))}
@@ -427,7 +427,9 @@ class RouteKeeper:
             except OSError as error:
                 self._refused[route.destination] = f"the kernel refuses it: {error.strerror}"
         self._is_unfinished = is_shared or bool(self._refused)
-        self._delete(there[one] for one in unneeded - in_the_way if remove or not self._is_managed(one.start))
+        gone = {one for one in unneeded - in_the_way if remove or not self._is_managed(one.start)}
+        self._delete(there[one] for one in gone)
+        self._delete(backstops[one] for one in backstops.keys() - tunnelled if one in gone or one in prefixes)
 
     def _delete(self, unneeded: Iterable[Route]) -> None:
         for route in unneeded:

@@ -35,6 +35,7 @@ from ringipam.host.upkeep import Problems, logger, now_s
 from ringipam.kernel import wireguard
 from ringipam.kernel.links import bring_up, link_named, remove_link
 from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import BACKSTOP, delete_route, routes
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.config import against_tunnels, parse_endpoint
 from ringipam.model.names import names_text
@@ -127,7 +128,8 @@ class TunnelKeeper:
                 await trio.to_thread.run_sync(self._keep_interface, is_due)
             else:
                 with self._problems.reporting("tunnel"):
-                    await trio.to_thread.run_sync(self.remove)
+                    had_one = not self._has_routes and await self._addresses.are_leased()
+                    await trio.to_thread.run_sync(self.remove, had_one)
                     self._is_clean = not self._wanted.switch or not self._has_routes
                     self._leasing.cancel()
             if self.index != index:
@@ -137,14 +139,21 @@ class TunnelKeeper:
                 with suppress(RingIpamError):  # the disk fails, or the node is shutting down
                     await self._tell(wanted)
 
-    def remove(self) -> None:
-        """Delete the interface if it is there. Blocks, and raises OSError."""
+    def remove(self, had_one: bool = False) -> None:
+        """Delete the interface if it is there. Blocks, and raises OSError.
+
+        Without routes, nothing else removes what belongs to it. `wireguard-go` may have ended with the last daemon.
+        """
         with Netlink() as netlink:
             link = link_named(netlink, self.name)
             if link is not None and link.kind in wireguard.KINDS:
                 remove_link(netlink, link.number)
-                if not self._has_routes:
-                    withdraw_own(parse_endpoint(self._host.config.listen_on)[1])
+                had_one = True
+            if had_one and not self._has_routes:
+                for route in routes(netlink):
+                    if route.metric == BACKSTOP:
+                        delete_route(netlink, route)
+                withdraw_own(parse_endpoint(self._host.config.listen_on)[1])
         self.index, self.problem, self._device, self._key, self._peers = 0, "", None, b"", Peers()
 
     def _keep_interface(self, is_due: bool) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from ringipam.api.leases import Allocate, Leases
-from ringipam.errors import NoSpaceError, OutOfRangeError
+from ringipam.errors import NoSpaceError, OutOfRangeError, RingIpamError
 from ringipam.features.routes.requests import ReleaseTunnelAddress
 from ringipam.host.upkeep import answer_to
 from ringipam.kernel.addresses import delete_address, present_addresses, put_own_address
@@ -37,7 +37,7 @@ class OwnAddresses:
 
         Raises OSError or RingIpamError.
         """
-        leases = list(filter(is_tunnel_address, (await answer_to(self._asker, Leases(TUNNEL, own=True))).leases))
+        leases = await self._leases()
         fitting = (lease for lease in leases if device and any(lease.at in span for _, span in places))
         kept = {lease.block.family: lease for lease in fitting}
         self._put(device, [lease.at for lease in kept.values()])
@@ -47,6 +47,14 @@ class OwnAddresses:
         for family in sorted({whole.family for whole, _ in places if device} - kept.keys()):
             lease = await self._lease([place for place in places if place[0].family == family][:PLACES_MAX])
             self._put(device, [*self.present, lease.at])
+
+    async def are_leased(self) -> bool:
+        with suppress(RingIpamError):  # the disk fails, or the node is shutting down
+            return bool(await self._leases())
+        return False
+
+    async def _leases(self) -> list[Lease]:
+        return list(filter(is_tunnel_address, (await answer_to(self._asker, Leases(TUNNEL, own=True))).leases))
 
     def _put(self, device: int, addresses: Sequence[int]) -> None:
         found = (one.interface for one in (present_addresses(self._netlink) if device else ()))
