@@ -83,6 +83,14 @@ def run(config: Config, reload: Callable[[], Config]) -> int:
 
 
 def _for_this_host(config: Config) -> Config:
+    """Return the configuration with what the daemon and its features decide for this host. Raises RequestError."""
+    config = _with_routes(config)
+    for module in features.modules("host"):
+        config = module.for_this_host(config) if hasattr(module, "for_this_host") else config
+    return config
+
+
+def _with_routes(config: Config) -> Config:
     """Return the configuration with `routes` decided. Raises RequestError if this daemon cannot follow it."""
     asks_for_routes = config.routes not in (None, "off")
     needs = (

@@ -147,6 +147,19 @@ class LeasedNameDict(TypedDict):
     lease: LeaseDict
 
 
+class NetworkDict(TypedDict):
+    name: str
+    subnets: list[str]
+    pools: list[str]
+    """The pools with these subnets, which a container names to join."""
+
+
+class ChangedNetworkDict(TypedDict):
+    network: NetworkDict
+    changed: bool
+    warnings: list[str]
+
+
 class DnsRecordDict(TypedDict):
     name: str
     """Without the domain."""
@@ -386,6 +399,17 @@ class MachinesDict(TypedDict):
     machines: list[MachineDict]
     servers: dict[str, list[str]]
     """Each host with a DHCP server, with the subnets that it serves."""
+
+
+class LeftOutDict(TypedDict):
+    host: str
+    reason: str
+
+
+class NetworksDict(TypedDict):
+    networks: list[NetworkDict]
+    left_out: list[LeftOutDict]
+    """Hosts that cannot keep networks apart, and are in none."""
 
 
 RowDict = TypedDict(

@@ -87,6 +87,17 @@ class AsyncMethods:
 
         :param address: HOST or HOST:PORT."""
 
+    async def create_network(
+        self, name: str, size: int | None = None, subnet: str | Network | None = None
+    ) -> results.ChangedNetworkDict:
+        """Make a network of a subnet in which nothing is leased. It can be repeated.
+
+        Without `subnet`, it raises NotReadyError if a host is silent or runs an earlier release.
+
+        :param name: The name of the network.
+        :param size: The prefix length. Default: 20, or more in a small range.
+        :param subnet: Exactly this subnet, as a CIDR."""
+
     async def dns_names(
         self, text: str = "", address: str | Address | None = None, own: bool = False, limit: int = 0
     ) -> results.NamesDict:
@@ -210,6 +221,9 @@ class AsyncMethods:
 
         :param host: It stays there while that host can have it."""
 
+    async def networks(self) -> results.NetworksDict:
+        """Show the networks, and the hosts that are left out of them."""
+
     async def overview(self, by: Literal["user", "machine", "class", "host"] = "user") -> results.OverviewDict:
         """Sum up the leases of all hosts, as `ringipam list --by` does.
 
@@ -237,6 +251,13 @@ class AsyncMethods:
 
         :param set_: The name of the set.
         :param timeout: Maximum wait in seconds."""
+
+    async def remove_network(self, name: str) -> results.ChangedNetworkDict:
+        """Remove a network, with the pool of its name.
+
+        It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
+
+        :param name: The name of the network."""
 
     async def resolve(
         self, first: str | Address | Network, last: str | Address | None = None, take: bool = False
@@ -458,6 +479,17 @@ class BlockingMethods:
 
         :param address: HOST or HOST:PORT."""
 
+    def create_network(
+        self, name: str, size: int | None = None, subnet: str | Network | None = None
+    ) -> results.ChangedNetworkDict:
+        """Make a network of a subnet in which nothing is leased. It can be repeated.
+
+        Without `subnet`, it raises NotReadyError if a host is silent or runs an earlier release.
+
+        :param name: The name of the network.
+        :param size: The prefix length. Default: 20, or more in a small range.
+        :param subnet: Exactly this subnet, as a CIDR."""
+
     def dns_names(
         self, text: str = "", address: str | Address | None = None, own: bool = False, limit: int = 0
     ) -> results.NamesDict:
@@ -579,6 +611,9 @@ class BlockingMethods:
 
         :param host: It stays there while that host can have it."""
 
+    def networks(self) -> results.NetworksDict:
+        """Show the networks, and the hosts that are left out of them."""
+
     def overview(self, by: Literal["user", "machine", "class", "host"] = "user") -> results.OverviewDict:
         """Sum up the leases of all hosts, as `ringipam list --by` does.
 
@@ -606,6 +641,13 @@ class BlockingMethods:
 
         :param set_: The name of the set.
         :param timeout: Maximum wait in seconds."""
+
+    def remove_network(self, name: str) -> results.ChangedNetworkDict:
+        """Remove a network, with the pool of its name.
+
+        It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
+
+        :param name: The name of the network."""
 
     def resolve(
         self, first: str | Address | Network, last: str | Address | None = None, take: bool = False

@@ -9,6 +9,7 @@ from typing import Any
 from ringipam.errors import RingIpamError
 from ringipam.features import FEATURES
 from ringipam.model.address import parse_listed
+from ringipam.model.networks import Networks
 from ringipam.terminal.arguments import client
 
 
@@ -57,3 +58,9 @@ def group_with(options: Namespace, address: str) -> dict[str, Any]:
             if parse_listed(address) in (parse_listed(text.partition("@")[0]) for text in group["addresses"]):
                 return dict(group)
     return {}
+
+
+def planned_networks(options: Namespace) -> Networks:
+    with suppress(RingIpamError):  # a tenant cannot read the plan
+        return Networks.in_plan(client(options).plan()["plan"])
+    return Networks()

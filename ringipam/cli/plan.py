@@ -11,10 +11,11 @@ from functools import cache
 from io import TextIOWrapper
 from typing import TYPE_CHECKING, Any
 
-from ringipam.cli.names import patterns_of_pools, tenants_of_pools
+from ringipam.cli.names import patterns_of_pools, planned_networks, tenants_of_pools
 from ringipam.errors import RequestError
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.lease import with_helpers
+from ringipam.model.networks import Networks
 from ringipam.model.text import place_in_toml, read_argument
 from ringipam.model.times import age_text
 from ringipam.terminal import progress
@@ -236,6 +237,7 @@ def _usage(options: Namespace) -> None:
         return
     has_pools = any(area["pool"] for area in found["usage"])
     tenants, patterns = (tenants_of_pools(options), patterns_of_pools(options)) if has_pools else ({}, {})
+    networks = planned_networks(options) if has_pools else Networks()
     rows: list[tuple[object, ...]] = []
     for area in found["usage"]:
         name = area["pool"] or "(no pool)"
@@ -246,13 +248,14 @@ def _usage(options: Namespace) -> None:
         counts = (size_text(area[key]) for key in ("leased", "resting", "free"))
         trend = _rate(area["leased_per_hour"]), _forecast(area["full_in_hours"])
         purpose = tenants.get(area["pool"], ""), " ".join(patterns.get(area["pool"], ()))
-        rows.append((name, area["cidr"], "all", *counts, *trend, _age(area), *purpose))
+        network = networks.of(parse_cidr(area["cidr"]).start) if area["pool"] else ""
+        rows.append((name, area["cidr"], "all", *counts, *trend, _age(area), *purpose, network))
         for host in area["hosts"]:
             counts = (size_text(host[key]) for key in ("leased", "resting", "free"))
             title = host["host"] + ("" if host["reachable"] else " (unreachable)")
-            rows.append(("", "", title, *counts, "", "", _age(host), "", ""))
+            rows.append(("", "", title, *counts, "", "", _age(host), "", "", ""))
     titles = "POOL", "CIDR", "HOST", "LEASED", "RESTING", "FREE", "PER HOUR", "FULL IN", "AGE", "TENANT", "NAMES"
-    print_table(titles, rows, optional=2)
+    print_table((*titles, "NETWORK"), rows, optional=3)
 
 
 def _age(counted: Mapping[str, Any]) -> str:

@@ -7,9 +7,9 @@ from argparse import Namespace
 from collections.abc import Mapping
 from typing import Any
 
-from ringipam.cli.names import group_with, names_in_dns, tenants_of_pools
+from ringipam.cli.names import group_with, names_in_dns, planned_networks, tenants_of_pools
 from ringipam.errors import RequestError
-from ringipam.model.address import address_text, parse_cidr, parse_listed, parse_span
+from ringipam.model.address import address_text, parse_address, parse_cidr, parse_listed, parse_span
 from ringipam.model.lease import Lease, holder_text, pod_of
 from ringipam.model.preference import passed_over
 from ringipam.model.times import age_text
@@ -142,9 +142,10 @@ def _why(options: Namespace) -> None:
     in_dns = names_in_dns(options, options.address).get(found["address"], [])
     names = list(dict.fromkeys(filter(None, (found.get("name"), *in_dns))))
     tenant = tenants_of_pools(options).get(found["pool"]) if found["pool"] else None
+    network = planned_networks(options).of(parse_address(found["address"])) if found["pool"] else ""
     group = group_with(options, found["address"])
     if options.json:
-        more = {"names": names, "tenant": tenant, "group": group}
+        more = {"names": names, "tenant": tenant, "network": network, "group": group}
         print_json(found | {key: value for key, value in more.items() if value})
         return
     held = []
@@ -164,6 +165,7 @@ def _why(options: Namespace) -> None:
         *(("labels", labels_text(lease.user_labels)) for lease in leases if lease.user_labels),
         *(("note", f"{name}: {text}") for name, text in found.get("descriptions", {}).items()),
         ("pool", found["pool"] or "none"),
+        *([("network", network)] if network else []),
         *([("tenant", tenant)] if tenant else []),
         *([("range", f"{found['range']} is {found['range_state']}")] if "range_state" in found else []),
         ("owner", found["owner"] or "no host"),

@@ -8,6 +8,7 @@ from typing import Any, Literal
 FEATURES = (
     "by_routes",
     "routes",
+    "networks",
     "virtual",
     "spares",
     "machines",

@@ -3,6 +3,7 @@
 The `host.py` of a feature has one async context manager, `open_host(host: Host)`. The daemon enters them in the order
 of the list of features, before it serves the API. When it stops, it calls `before_stop`, closes the node and then the
 API, and leaves them in the reverse order. A feature runs its tasks with `upkeep.running`, so they end in that order.
+It may also define `for_this_host(config)`, which returns the configuration with what the feature decides at a start.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr
 from ringipam.model.config import Config
+from ringipam.model.endpoint import Endpoint
 from ringipam.node.node import Node
 from ringipam.server.callers import Hooks
 from ringipam.server.routes import Asker, Route
@@ -32,6 +34,17 @@ class Resolver(NamedTuple):
 
     address: str
     domain: str
+
+
+class Routing(NamedTuple):
+    """What the routes know of this host's way to the others."""
+
+    uplinks: tuple[str, ...] = ()
+    """The interfaces by which the packets of other hosts' containers arrive."""
+    unrouted: tuple[Cidr, ...] = ()
+    addresses: Mapping[str, Sequence[int]] = {}
+    """The addresses of each member's `HOST:PORT`."""
+    is_tunnelled: bool = False
 
 
 class Host:
@@ -61,9 +74,13 @@ class Host:
         """The latest lines of the daemon's log."""
         self.published_routes: list[Callable[[], list[tuple[Cidr, str]]]] = []
         """Functions that return further prefixes, each with its host. Only their feature changes their routes."""
+        self.routing: Routing | None = None
+        """None until the routes were compared, and without routes."""
+        self.on_routing: list[Callable[[], None]] = []
+        """Called after each change of `routing`."""
         self.dns: Resolver | None = None
-        self.follow_containers: Callable[[Callable[[Mapping[int, frozenset[str]]], None]], Awaitable[None]]
-        """Calls its argument with the names that container engines have for each address, until it is cancelled."""
+        self.follow_containers: Callable[[Callable[[Mapping[int, Endpoint]], None]], Awaitable[None]]
+        """Calls its argument with what container engines know of each address, until it is cancelled."""
         self.on_reload: list[Callable[[Config], None]] = []
         """Called with the new configuration after SIGHUP."""
         self.before_stop: list[Callable[[], Awaitable[None]]] = []

@@ -28,8 +28,8 @@ from ringipam.model.address import Cidr
 
 PREFIX = "RINGIPAM-"
 """Of the names of our chains. Each daemon of a host has its own ones, named after its port."""
-ENDS = "", "-TO"
-"""Each chain that we call has a second one, for the destinations."""
+ENDS = "", "-TO", "-NET"
+"""Each chain that we call has a second one for the destinations, and may have a third one for networks."""
 PROGRAMS = {4: "iptables", 6: "ip6tables"}
 HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING", "mangle": "FORWARD"}
 """Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28, and in
@@ -71,7 +71,7 @@ def admit(opening: Opening, written: Written | None = None) -> int:
     transactions = 0
     for program, wanted in _families(opening):
         for table in HOOKS:
-            is_needed = bool(wanted.devices) and (table != "mangle" or bool(wanted.tunnel))
+            is_needed = bool(wanted.tunnel if table == "mangle" else wanted.devices or wanted.networks)
             if table != "filter" and not is_needed and written.get((program, table)) == {}:
                 continue
             listed = _Table(program, table)
@@ -154,9 +154,13 @@ def _between_hosts(name: str, table: str, wanted: Opening, separations: Iterable
         # A container that reaches itself by a published port needs another source address.
         "nat": ["-m conntrack ! --ctstate DNAT"],
     }[table]
-    return {
+    # Docker has one bridge for a network. So one end is ours, and what Docker says of its own bridge still counts.
+    sides = {"filter": ("-i", "-o"), "raw": ("-i",), "nat": ()}[table] if wanted.networks else ()
+    networks = {f"{name}-NET": [f"-s {one} -d {other} -j ACCEPT" for one, other in wanted.networks]} if sides else {}
+    return networks | {
         name: [
             *(f"{card} -j RETURN" for card in _through("-o" if table == "nat" else "-i", wanted.cards)),
+            *(f"{side} {device} -j {name}-NET" for side in sides for device in CONNECTED),
             *(f"-s {host} {way} -j {name}-TO" for way in ways for host in hosts),
             *(f"-s {part} {way} -j MASQUERADE" for way in entering for part in wanted.unrouted),
             *(f"-s {part} -j RETURN" for part in wanted.unrouted),
@@ -244,7 +248,7 @@ class _Table:
             places[f"{self._hook} -j {last}"] = len(others)
         if is_written and sorted(calls) == sorted(places) and all(self._is_at(*one, calls) for one in places.items()):
             return False
-        unneeded = [name + end for name in set(map(_target, calls)) - chains.keys() for end in ENDS]
+        unneeded = [name + end for name in set(map(_target, calls)) for end in ENDS if name + end not in chains]
         self.change(
             [
                 *_definitions(chains | {name: [] for name in unneeded}),

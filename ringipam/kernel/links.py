@@ -29,8 +29,10 @@ NAME = 3
 MAC, MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE, PERMANENT_MAC = 1, 4, 5, 10, 18, 26, 37, 54
 KIND = 1
 """An attribute in `INFO`."""
-SETTINGS, PROMOTE_SECONDARIES = 1, 20
-"""The attribute for the settings of IPv4 in `FAMILIES`, and one of them."""
+SETTINGS, PROXY_ARP, PROMOTE_SECONDARIES = 1, 3, 20
+"""The attribute for the settings of IPv4 in `FAMILIES`, and two of them."""
+SET_NEIGHBOUR_TABLE, TABLE_NAME, PARAMETERS, OF_DEVICE, PROXY_DELAY = 67, 1, 6, 1, 13
+"""A request, two of its attributes, and two of the parameters (linux/neighbour.h)."""
 UP, LOOPBACK, RUNNING, NOARP = 0x1, 0x8, 0x40, 0x80
 ETHERNET = 1
 HEAD = struct.Struct("=BxHiII")
@@ -169,6 +171,19 @@ def _read(entry: bytes) -> Link:
 
 def keep_secondary_addresses(netlink: Netlink, device: int) -> None:
     """Keep the IPv4 addresses of a subnet when the first of them is removed. The kernel's default is to remove all."""
-    setting = attribute(SETTINGS, attribute(PROMOTE_SECONDARIES, 1))
+    _switch_on(netlink, device, PROMOTE_SECONDARIES)
+
+
+def answer_for_others(netlink: Netlink, device: int) -> None:
+    """Answer ARP requests at once for the addresses whose route leads to another interface (proxy ARP)."""
+    parameters = attribute(OF_DEVICE, device) + attribute(PROXY_DELAY, bytes(8))
+    body = attribute(TABLE_NAME, b"arp_cache\0") + attribute(PARAMETERS, parameters)
+    netlink.ask(SET_NEIGHBOUR_TABLE, struct.pack("=Bxxx", socket.AF_INET) + body)
+    _switch_on(netlink, device, PROXY_ARP)
+
+
+def _switch_on(netlink: Netlink, device: int, number: int) -> None:
+    """Change a setting of IPv4. The service may not write to /proc/sys."""
+    setting = attribute(SETTINGS, attribute(number, 1))
     families = attribute(FAMILIES, attribute(socket.AF_INET, setting))
     netlink.ask(NEW_LINK, HEAD.pack(0, 0, device, 0, 0) + families)

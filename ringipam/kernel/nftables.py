@@ -239,7 +239,7 @@ def _commands(chain: _Chain, mine: str, first: list[list[Json]], last: list[list
 
 def _rules(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Json]]:
     """Return the rules for the top of a chain, for one family. `internal` are bridges that stay closed."""
-    if not (hook and wanted.ranges and wanted.devices):
+    if not (hook and wanted.ranges and (wanted.devices or wanted.networks)):
         return []
 
     def containers(field: str) -> list[Json]:
@@ -263,9 +263,17 @@ def _rules(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Jso
     if wanted.hosts:
         pairs.append([_within("saddr", wanted.hosts), *containers("daddr"), ACCEPT])
         pairs.append([*containers("saddr"), _within("daddr", wanted.hosts), ACCEPT])
+    # Inside a network, also for internal bridges. As in firewall.py, one end is ours or leads to another host.
+    ends = [*wanted.devices, *map(_pattern, CONNECTED)] if wanted.networks else []
+    sides = ("iifname",) if hook == "prerouting" else ("iifname", "oifname")
+    rules = [
+        [*interfaces(**{side: name}), *beside("iifname"), _between(wanted.networks), ACCEPT]
+        for side in sides
+        for name in ends
+    ]
     if hook == "prerouting":
-        return [[*interfaces(iifname=name), *pair] for name in wanted.devices for pair in pairs]
-    rules = [[*interfaces(iifname=_pattern(ROUTED), oifname=_pattern(ROUTED)), *among_containers]]
+        return rules + [[*interfaces(iifname=name), *pair] for name in wanted.devices for pair in pairs]
+    rules += [[*interfaces(iifname=_pattern(ROUTED), oifname=_pattern(ROUTED)), *among_containers]]
     for way, other in ("iifname", "oifname"), ("oifname", "iifname"):
         others = beside(other, *internal)
         rules += [[*interfaces(**{way: name}), *others, *pair] for name in wanted.devices for pair in pairs]
@@ -297,8 +305,20 @@ def _pattern(device: str) -> str:
 
 
 def _within(field: str, ones: Sequence[Cidr], operator: str = "==") -> Json:
-    prefixes = [{"prefix": {"addr": address_text(one.start), "len": one.prefix_len}} for one in ones]
-    return _match({"payload": {"protocol": PROTOCOLS[ones[0].family], "field": field}}, {"set": prefixes}, operator)
+    return _match(_field(field, ones[0].family), {"set": list(map(_prefix, ones))}, operator)
+
+
+def _between(pairs: Sequence[tuple[Cidr, Cidr]]) -> Json:
+    fields = [_field(field, pairs[0][0].family) for field in ("saddr", "daddr")]
+    return _match({"concat": fields}, {"set": [{"concat": list(map(_prefix, pair))} for pair in pairs]})
+
+
+def _field(field: str, family: int) -> Json:
+    return {"payload": {"protocol": PROTOCOLS[family], "field": field}}
+
+
+def _prefix(one: Cidr) -> Json:
+    return {"prefix": {"addr": address_text(one.start), "len": one.prefix_len}}
 
 
 def _match(left: object, right: object, operator: str = "==") -> Json:

@@ -28,9 +28,14 @@ class Opening(NamedTuple):
     """The interface of the tunnels, if they are on. It is then the only one of `devices`."""
     cards: Sequence[str] = ()
     """With a tunnel: the interfaces over which it runs. Their packets get no exception."""
+    networks: Sequence[tuple[Cidr, Cidr]] = ()
+    """The sources and destinations inside each network. They also pass between the runtimes of this host."""
 
     def of_family(self, family: int) -> Opening:
         def only(prefixes: Sequence[Cidr]) -> list[Cidr]:
             return [prefix for prefix in prefixes if prefix.family == family]
 
-        return self._replace(ranges=only(self.ranges), hosts=only(self.hosts), unrouted=only(self.unrouted))
+        pairs = [pair for pair in self.networks if pair[0].family == family]
+        return self._replace(
+            ranges=only(self.ranges), hosts=only(self.hosts), unrouted=only(self.unrouted), networks=pairs
+        )

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from ringipam.kernel.firewall import output_of
-from ringipam.kernel.nftables import own_tables
+from ringipam.kernel.nftables import MARK, own_tables
 
 
 class OwnTable:
@@ -17,20 +17,33 @@ class OwnTable:
         self._listed: str | None = None
         """How `nft` has shown the content."""
 
+    @property
+    def is_known_empty(self) -> bool:
+        return self._content == ""
+
     def keep(self, content: str) -> None:
         """Write the table, unless it is as it was written. "" deletes it. Blocks, and raises OSError."""
-        if content == self._content and (not content or (self._listed and self._list() == self._listed)):
+        if content == self._content and (not content or (self._listed and self.listed() == self._listed)):
             return
         table = f"table inet {self._name}"
         if content or self._name in own_tables():
             new = f"{table} {{\n{content}\n}}\n" if content else ""
             output_of("nft", "--file", "-", text=f"add {table}\ndelete {table}\n{new}")  # in one transaction
-        self._content, self._listed = content, self._list() if content else None
+        self._content, self._listed = content, self.listed() if content else None
 
-    def _list(self) -> str | None:
+    def listed(self) -> str | None:
+        """Return how `nft` shows the table, or None if it is not there. Blocks."""
         with suppress(OSError):
             return output_of("nft", "list", "table", "inet", self._name)
         return None
+
+
+def is_accepted(content: str) -> bool:
+    """Return whether this process could write such a table. It changes nothing."""
+    with suppress(OSError):
+        output_of("nft", "--check", "--file", "-", text=f"table inet {MARK}check {{\n{content}\n}}\n")
+        return True
+    return False
 
 
 def members(elements: Iterable[object]) -> str:

@@ -329,6 +329,11 @@ def is_own_gateway(lease: Lease) -> bool:
     return lease.id.startswith(GATEWAY) and (lease.via == "cni" or lease.role == "gateway")
 
 
+def is_cni_gateway(lease: Lease) -> bool:
+    """Whether a host has chosen this gateway for its CNI networks. No DEL releases it."""
+    return is_own_gateway(lease) and lease.via == "cni"
+
+
 def spare_id(pool: str, number: int) -> str:
     """Return the holder of a spare address."""
     return f"{SPARE}{pool}:{number}"

@@ -22,6 +22,7 @@ from msgspec.json import decode, encode
 from ringipam.errors import RequestError
 from ringipam.kernel.shortage import process_directories, unless_short
 from ringipam.model.address import Cidr, enclosing, parse_address, parse_interface
+from ringipam.model.endpoint import Endpoint
 from ringipam.model.lease import SHORT_ID_LENGTH
 from ringipam.runtimes.apiclient import ApiClient, ApiError, RefusedError
 from ringipam.runtimes.cni.netns import PROC, addresses_seen_by
@@ -197,19 +198,17 @@ class Engine:
             found.append(Running(_get(one, "Id", str), names, frozenset(_endpoints(one))))
         return found
 
-    async def names(self, container: str) -> dict[int, frozenset[str]]:
-        """Return for each address of a container its name, its aliases, and its host name with a final dot.
-
-        An address in an internal network has none, as no container outside that network reaches it.
-        """
+    async def names(self, container: str) -> dict[int, Endpoint]:
+        """Return each address of a container. Its names are its own, and its host name with a final dot."""
         shown = await self._find(f"/containers/{quote(container, safe='')}/json") or {}
         config = _get(shown, "Config", dict)
         host_name = f"{_get(config, 'Hostname', str)}.{_get(config, 'Domainname', str)}".strip(".")
         own = {_get(shown, "Name", str).removeprefix("/"), *([f"{host_name}."] if "." in host_name else [])}
-        found = {}
-        for address, endpoint in _endpoints(shown).items():
-            names = {*own, *map(str, _get(endpoint, "Aliases", list))} - {container[:SHORT_ID_LENGTH]}
-            found[address] = frozenset(() if await self._is_internal(_get(endpoint, "NetworkID", str)) else names)
+        found, endpoints = {}, _endpoints(shown)
+        for address, endpoint in endpoints.items():
+            aliases = frozenset(map(str, _get(endpoint, "Aliases", list))) - {*own, container[:SHORT_ID_LENGTH]}
+            is_internal = await self._is_internal(_get(endpoint, "NetworkID", str))
+            found[address] = Endpoint(frozenset(own), aliases, frozenset(endpoints), is_internal)
         return found
 
     async def _is_internal(self, network: str) -> bool:

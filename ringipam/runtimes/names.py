@@ -13,6 +13,7 @@ from pathlib import Path
 import trio
 
 from ringipam.kernel.addresses import addresses_behind_veths
+from ringipam.model.endpoint import Endpoint
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.engine import Engine, Running
 
@@ -23,7 +24,7 @@ RETRY_S = 3.0
 """Between two attempts to reach an engine, and between two lists of one that sends no events."""
 LOOK_S = 60.0
 
-Names = Mapping[int, frozenset[str]]
+Names = Mapping[int, Endpoint]
 """Address → the names of the container that has it."""
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import trio
 
-from ringipam.api.cluster import Prime
+from ringipam.api.cluster import Prime, ShowPlan
 from ringipam.api.defaults import Preferred, ShowPreferred
 from ringipam.api.host import CurrentPools, FindPool, UnverifiedError
 from ringipam.api.leases import LeaseList, Leases, Release
@@ -16,6 +16,7 @@ from ringipam.api.views import ShowStatus
 from ringipam.errors import NotFoundError, NotReadyError
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.lease import Lease
+from ringipam.model.networks import Networks
 from ringipam.model.plan import Plan, Pool
 from ringipam.server.routes import Asker
 
@@ -75,6 +76,10 @@ async def planned_pool(asker: Asker, name: str, timeout_ms: int = 0) -> Pool:
     answer = await asker.ask(FindPool(name))
     assert isinstance(answer, Pool)
     return answer
+
+
+async def planned_networks(asker: Asker) -> Networks:
+    return Networks.in_plan(as_json(await asker.ask(ShowPlan()))["plan"])
 
 
 async def status_of(asker: Asker) -> Json:

@@ -49,7 +49,8 @@ def suspicion_ms(members: int, probe_ms: int) -> int:
 
 def _for_routes(member: Member) -> tuple[object, ...]:
     is_dead = member.health is Health.DEAD
-    return member.address, member.standing, member.next_hops, member.strays, member.serving, member.tunnel, is_dead
+    place = member.address, member.standing, member.next_hops
+    return place, member.strays, member.serving, member.tunnel, member.tags, is_dead
 
 
 @dataclass(slots=True)

@@ -21,7 +21,8 @@ from ringipam.core.ownership.demand import Demand
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.errors import NotReadyError
-from ringipam.model.lease import Lease, is_device, lasting_class
+from ringipam.model.address import Range
+from ringipam.model.lease import Lease, is_cni_gateway, is_device, lasting_class
 
 QUARANTINE_CHECK_MS = 1_000
 """The interval of checks for ended rests, so that one commit covers many addresses."""
@@ -136,3 +137,13 @@ class Releases(Part):
         self.effects.warnings.pop(f"outside {lease.address}", None)
         if self.table.end(lease) and (self._allocator.requests.open or self._demand.is_short):
             self.effects.retry_requests = True
+
+    def drop_spare_gateways(self, span: Range) -> None:
+        """Release each CNI gateway of a span that is alone in its subnet, and on no interface."""
+        if self.history.on_hold or not self.unleased.is_watched:
+            return
+        leases = self.holders.leases_within(*span)
+        others = [lease.at for lease in leases if not is_cni_gateway(lease)]
+        for gateway in filter(is_cni_gateway, leases):
+            if gateway.at not in self.unleased.leased_own and not any(at in gateway.block.range for at in others):
+                self.drop(gateway)

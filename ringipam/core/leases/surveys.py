@@ -49,7 +49,13 @@ class Surveys(Part):
     def _holders(self, question: HoldersWanted) -> HoldersFound:
         own = (lease for at, lease in self.leases.by_address() if at in question.span)
         counted = (lease for lease in own if question.with_blocks or lease.class_ != BLOCK)
-        known = chain(counted, self.register.held_within(*question.span), self.holders.reserved(*question.span))
+        around = self.leases.block_over(question.span.start) if question.with_blocks else None
+        known = chain(
+            counted,
+            filter(None, [around]),
+            self.register.held_within(*question.span),
+            self.holders.reserved(*question.span),
+        )
         first = min(known, key=lambda lease: (lease.is_ending, lease.at), default=None)
         members = blake2b(" ".join(sorted((self.me, *self.members.others()))).encode(), digest_size=8).digest()
         return HoldersFound(

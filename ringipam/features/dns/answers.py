@@ -18,7 +18,7 @@ from dns.rcode import Rcode
 from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 
-from ringipam.features.dns.requests import Lookups
+from ringipam.features.dns.requests import AllLookups, Lookups
 from ringipam.model.address import IPV4, Cidr, address_text, family_of
 
 TTL_S = 1
@@ -38,14 +38,15 @@ class NoAnswer(Enum):
 
 class Answers:
     def __init__(self, domain: str) -> None:
-        self.lookups: Lookups | None = None
+        self.lookups: AllLookups | None = None
         """None until the core has answered."""
         self.ranges: Sequence[Cidr] = ()
         self._domain = domain
         self._zone = dns.name.from_text(domain)
         self._start = dns.rdata.from_text("IN", "SOA", f"{domain}. {domain}. 1 3600 600 86400 {TTL_S}")
 
-    def to(self, packet: bytes, *, over_tcp: bool) -> bytes | NoAnswer:
+    def to(self, packet: bytes, *, over_tcp: bool, seen: Lookups | None = None) -> bytes | NoAnswer:
+        """`seen` has the names for this asker."""
         if (query := _parsed(packet)) is None:
             return NoAnswer.DROP
         response = dns.message.make_response(query, recursion_available=True, our_payload=EDNS_BYTES)
@@ -56,7 +57,7 @@ class Answers:
             response.set_rcode(Rcode.BADVERS)
         elif self.lookups is None:
             response.set_rcode(Rcode.SERVFAIL)
-        elif not self._fill(response, self.lookups, size // RECORD_BYTES_MIN):
+        elif not self._fill(response, seen or self.lookups, size // RECORD_BYTES_MIN):
             return NoAnswer.FORWARD
         return response.to_wire(max_size=size, prefer_truncation=True)
 

@@ -9,14 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import partial
+from typing import NamedTuple
 
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.peer import Peer
+from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.core.settings import name_of
 from ringipam.features.dns.messages import PROTOCOL, RECORDS_MAX, NamesChanged, NamesPage, NamesWanted, Record
 from ringipam.features.dns.names import names_of, relative
 from ringipam.features.dns.publisher import Publisher
-from ringipam.features.dns.requests import DnsRecordReport, NamesReport, Served, ServeNames, ShowNames
+from ringipam.features.dns.requests import DnsRecordReport, Lookups, NamesReport, Served, ServeNames, ShowNames
+from ringipam.features.dns.sight import Sight
 from ringipam.model.address import ALL_ADDRESSES, address_text
 
 TICK_MS = 1_000
@@ -26,6 +29,8 @@ QUICK_TRIES = 8
 """So many questions without an answer follow one another tick by tick. Then `status` names the member."""
 LASTING = ""
 """Stands for the host of users, machines and groups, whose leases every host knows."""
+
+PLAIN = Sight()
 
 Entry = tuple[str, Record]
 """A record with the peer that has published it."""
@@ -42,11 +47,29 @@ class _Table:
     unanswered: int = 0
 
 
+class _Seen(NamedTuple):
+    """The directory for the askers with one sight."""
+
+    directory: Directory
+    sight: Sight
+
+    @property
+    def is_complete(self) -> bool:
+        return self.directory.is_complete
+
+    def addresses(self, name: str) -> set[int]:
+        return self.directory.addresses(name, self.sight)
+
+    def names(self, address: int) -> set[str]:
+        return self.directory.names(address, self.sight)
+
+
 class Directory(Part):
     def __init__(self, peer: Peer, publisher: Publisher) -> None:
         super().__init__(peer.state)
         self._links, self._router = peer.links, peer.router
         self._publisher = publisher
+        self._networks = CurrentNetworks()
         self._serving: ServeNames | None = None
         self._tables: dict[str, _Table] = {}
         self._by_name: dict[str, set[Entry]] = {}
@@ -77,11 +100,32 @@ class Directory(Part):
     def is_complete(self) -> bool:
         return self._is_complete
 
-    def addresses(self, name: str) -> set[int]:
-        return {record.address for record in self._current(self._by_name.get(name, set()))}
+    def seen_from(self, address: int, *, is_host: bool) -> Lookups:
+        if is_host:
+            return _Seen(self, Sight(is_host=True))
+        addresses = self._publisher.together_with(address)
+        return _Seen(self, Sight.of(addresses, self._networks(self.shared), lambda at: bool(self.ranges.of(at))))
 
-    def names(self, address: int) -> set[str]:
-        return {self._relative(record) for record in self._current(self._by_address.get(address, set()))}
+    def addresses(self, name: str, sight: Sight = PLAIN) -> set[int]:
+        networks, (short, _, last) = self._networks(self.shared), name.rpartition(".")
+        found = {entry for entry in self._by_name.get(name, ()) if self._is_found(entry, sight)}
+        for entry in self._by_name.get(short, ()) if networks else ():
+            if (network := networks.of(entry[1].address)).lower() == last and sight.finds_in(network):
+                found.add(entry)
+        return {record.address for record in self._current(found)}
+
+    def names(self, address: int, sight: Sight = PLAIN) -> set[str]:
+        entries, network = self._by_address.get(address, set()), self._networks(self.shared).of(address)
+        if sight.is_host and network:
+            long = (f"{self._relative(record)}.{network.lower()}" for record in self._current(entries))
+            return set(filter(None, map(self._in_domain, long)))
+        found = {entry for entry in entries if self._is_found(entry, sight)}
+        return {self._relative(record) for record in self._current(found)}
+
+    def _is_found(self, entry: Entry, sight: Sight) -> bool:
+        peer, record = entry
+        network = self._networks(self.shared).of(record.address)
+        return sight.finds(network, is_alias=record.is_alias, is_lasting=peer == LASTING)
 
     def _current(self, entries: set[Entry]) -> list[Record]:
         """The records of silent members count only if there are no others."""
@@ -91,7 +135,10 @@ class Directory(Part):
         return peer in (self.me, LASTING) or self.members.reachable(peer)
 
     def _relative(self, record: Record) -> str:
-        return relative(record.name, self._serving.domain) if self._serving is not None else ""
+        return self._in_domain(record.name)
+
+    def _in_domain(self, name: str) -> str:
+        return relative(name, self._serving.domain) if self._serving is not None else ""
 
     def _show(self, request: int, verb: ShowNames) -> None:
         if self._serving is None:
@@ -191,7 +238,8 @@ class Directory(Part):
 
     def _change(self, peer: str, added: Iterable[Record], removed: Iterable[Record]) -> None:
         records = self._tables[peer].records
-        for record in records.intersection(removed):
+        # A host of release 0.4 passes a record on without the mark of an alias.
+        for record in records.intersection(one._replace(is_alias=mark) for one in removed for mark in (False, True)):
             records.remove(record)
             name = self._relative(record)
             self._by_name[name].remove((peer, record))

@@ -17,6 +17,7 @@ from ringipam.host import Host, Resolver
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.model.address import parse_address, to_address
 from ringipam.model.config import format_endpoint
+from ringipam.model.endpoint import Endpoint
 from ringipam.node.clock import next_round_s
 from ringipam.node.watches import Watch
 
@@ -89,7 +90,7 @@ async def _tell_containers(host: Host, changed: Watch) -> None:
     """Tell the core the names after each change, and again if it has begun anew."""
     latest: list[NameContainers] = []
 
-    def note(names: Mapping[int, frozenset[str]]) -> None:
+    def note(names: Mapping[int, Endpoint]) -> None:
         latest[:] = [NameContainers(names)]
         changed.wake()
 

@@ -2,7 +2,7 @@
 
 from typing import Annotated, NamedTuple
 
-from ringipam.core.wire.fields import Body, Count, Random, Wide, message
+from ringipam.core.wire.fields import Added, Body, Count, Random, Wide, message
 from ringipam.model.names import DNS_NAME_LENGTH_MAX
 
 PROTOCOL = 5
@@ -14,6 +14,8 @@ PAGE = 500
 class Record(NamedTuple):
     name: Annotated[str, DNS_NAME_LENGTH_MAX + 1]
     address: Wide
+    is_alias: Added[bool] = False
+    """Release 0.4 neither sends nor reads it."""
 
 
 Records = Annotated[tuple[Record, ...], PAGE]

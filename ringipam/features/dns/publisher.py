@@ -10,14 +10,18 @@ from collections.abc import Callable, Mapping
 
 from ringipam.core.members.gossip import pages
 from ringipam.core.part import Messages, Part, Verbs
+from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
+from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.dns.messages import PAGE, RECORDS_MAX, NamesChanged, NamesPage, NamesWanted, Record
 from ringipam.features.dns.names import LABEL, labelled, names_of, relative, valid
 from ringipam.features.dns.requests import AwaitNamesWanted, ChangeNames, NameContainers
 from ringipam.model.address import address_text
+from ringipam.model.endpoint import Endpoint
 from ringipam.model.lease import BLOCK, LABEL_LENGTH_MAX, LABELS_MAX, Lease
+from ringipam.model.networks import DOCUMENTS
 
 PUSH_MS = 500
 """The least time between two messages with changes."""
@@ -36,8 +40,9 @@ class Publisher(Part):
         """Takes the place of a link, if this host serves DNS itself."""
         self._wanted_until_ms: dict[str, int] = {}
         self._waiting: Waiting[None] = Waiting(state)
-        self._containers: Mapping[int, frozenset[str]] = {}
-        self._table: dict[int, set[str]] = {}
+        self._containers: Mapping[int, Endpoint] = {}
+        self._networks = CurrentNetworks()
+        self._table: dict[int, set[Record]] = {}
         self._records = 0
         self._stale: dict[int, None] = {}
         """Addresses whose names may have changed."""
@@ -52,6 +57,7 @@ class Publisher(Part):
         self._expiring = self.timers.new(self._expire, WANTED_MS)
         self._given = state.address_names
         self._given.on_change.append(self._addresses_renamed)
+        self.shared.on_news.append(self._heard)
 
     def messages(self) -> Messages:
         return {NamesWanted: self.wanted}
@@ -62,6 +68,13 @@ class Publisher(Part):
     def warnings(self) -> list[str]:
         text = f"this host has more than {RECORDS_MAX:,} names, so {len(self._left_out)} addresses have none in DNS"
         return [text] if self._left_out else []
+
+    def together_with(self, address: int) -> set[int]:
+        """Return all addresses of the container of this host that has an address. Leases tell those of CNI."""
+        lease, endpoint = self.leases.at(address), self._containers.get(address)
+        is_one = lease is not None and lease.via == "cni" and lease.class_ == "container"
+        same = self.leases.of(lease.id) if lease is not None and is_one else ()
+        return {address, *(endpoint.together if endpoint else ()), *(one.at for one in same)}
 
     # ── other hosts ──────────────────────────────────────────────────────────────────────────────
 
@@ -77,7 +90,7 @@ class Publisher(Part):
             self._push()
         missed = self._version - message.version
         if message.nonce != self._nonce or not 0 <= missed <= len(self._changes):
-            records = [Record(name, address) for address, names in self._table.items() for name in sorted(names)]
+            records = [record for its in self._table.values() for record in sorted(its)]
             parts = list(pages(records, PAGE)) or [()]
             for number, part in enumerate(parts):
                 self._send(asker, NamesPage(self._nonce, self._version, number, len(parts), part))
@@ -123,6 +136,11 @@ class Publisher(Part):
             self._stale |= dict.fromkeys(self.leases.addresses())
             self._push_soon()
 
+    def _heard(self, news: list[DocumentVersion]) -> None:
+        if self._nonce and any(version.name.startswith(DOCUMENTS) for version in news):
+            self._stale |= dict.fromkeys(self._containers)
+            self._push_soon()
+
     def _push_soon(self) -> None:
         self._pushing.within(max(0, self._pushed_ms + PUSH_MS - self.effects.now))
 
@@ -151,8 +169,8 @@ class Publisher(Part):
         self._stale = {}
         now = {address: self._table.get(address, set()) for address in before}
         return (
-            [Record(name, address) for address in before for name in sorted(now[address] - before[address])],
-            [Record(name, address) for address in before for name in sorted(before[address] - now[address])],
+            [record for address in before for record in sorted(now[address] - before[address])],
+            [record for address in before for record in sorted(before[address] - now[address])],
         )
 
     def _enter(self, address: int) -> bool:
@@ -166,9 +184,13 @@ class Publisher(Part):
             self._table[address] = names
         return True
 
-    def _names_at(self, address: int) -> set[str]:
-        lease = self.leases.covering(address)
-        return set() if lease is None else names_of(lease, self._given) | valid(self._containers.get(address, ()))
+    def _names_at(self, address: int) -> set[Record]:
+        lease, endpoint = self.leases.covering(address), self._containers.get(address, Endpoint(frozenset()))
+        # Only a network leads from other hosts into an internal network of Docker.
+        if lease is None or (endpoint.is_internal and not self._networks(self.shared).of(address)):
+            return set()
+        names = names_of(lease, self._given) | valid(endpoint.names)
+        return {Record(name, address, name not in names) for name in names | valid(endpoint.aliases)}
 
     # ── the daemon ───────────────────────────────────────────────────────────────────────────────
 
@@ -178,9 +200,9 @@ class Publisher(Part):
             self._waiting.answer(request, None)
 
     def _name_containers(self, request: int, verb: NameContainers) -> None:
-        before, self._containers, self._held_until_ms = self._containers, verb.names, 0
+        before, self._containers, self._held_until_ms = self._containers, verb.endpoints, 0
         if self._nonce:
-            self._stale |= {at: None for at in (*before, *verb.names) if before.get(at) != verb.names.get(at)}
+            self._stale |= {at: None for at in (*before, *verb.endpoints) if before.get(at) != verb.endpoints.get(at)}
             self._push_soon()
         self.effects.reply(request, None)
 

@@ -8,6 +8,7 @@ from msgspec import Struct
 from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.errors import RequestError
 from ringipam.model.address import Address, parse_listed
+from ringipam.model.endpoint import Endpoint
 from ringipam.model.text import typed
 
 
@@ -41,7 +42,7 @@ class ShowNames(Request[NamesReport], frozen=True):
 
 
 class Lookups(Protocol):
-    """The names of the cluster as they are now. Nothing is returned for what is not known."""
+    """The names that an asker finds, as they are now. Nothing is returned for what is not known."""
 
     @property
     def is_complete(self) -> bool:
@@ -52,8 +53,15 @@ class Lookups(Protocol):
     def names(self, address: int) -> Iterable[str]: ...
 
 
+class AllLookups(Lookups, Protocol):
+    """By itself, it has the names for a container of the cluster that is in no network."""
+
+    def seen_from(self, address: int, *, is_host: bool) -> Lookups:
+        """Return the names for the asker with this address. Askers that find the same names get equal objects."""
+
+
 class Served(Struct, frozen=True):
-    lookups: Lookups
+    lookups: AllLookups
     """The server reads it directly, as a request would wait for commits."""
 
 
@@ -73,7 +81,7 @@ class AwaitNamesWanted(Request[None], frozen=True):
 class NameContainers(Request[None], frozen=True):
     """Tell the names that container engines have for each address. Only those of leased addresses are published."""
 
-    names: Mapping[int, frozenset[str]]
+    endpoints: Mapping[int, Endpoint]
 
 
 class ChangeNames(Request[None], frozen=True):

@@ -8,13 +8,14 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from enum import Enum
-from typing import Any
+from typing import Any, NamedTuple
 
 import trio
 from dns.rcode import Rcode
 
 from ringipam.errors import RequestError
 from ringipam.features.dns.answers import QUERY_BYTES_MAX, TTL_S, Answers, NoAnswer, failure
+from ringipam.features.dns.requests import Lookups
 from ringipam.features.dns.upstream import Upstream, receive_message, send_message
 from ringipam.host.upkeep import logger
 from ringipam.kernel.addresses import IP_FREEBIND, AddressTable, put_on_loopback
@@ -36,6 +37,13 @@ class Source(Enum):
     CONTAINER = "in the ranges, or on a network of this host"
     THIS_HOST = "its resolver may send our own queries back"
     STRANGER = "gets no answer"
+
+
+class Asker(NamedTuple):
+    source: Source
+    seen: Lookups | None
+    sight: int
+    """The same number for all askers that find the same names."""
 
 
 @contextmanager
@@ -68,41 +76,47 @@ class Server:
         self._upstream = Upstream(own)
         self._table = table
         self._ranges = ranges
-        self._cache: dict[tuple[bytes, bool], bytes | NoAnswer] = {}
-        """A query without its id, and whether it came over TCP → the answer without its id."""
-        self._sources: dict[str, Source] = {}
+        self._own = parse_address(own)
+        self._cache: dict[tuple[bytes, bool, int], bytes | NoAnswer] = {}
+        """A query without its id, whether it came over TCP, and its asker's sight → the answer without its id."""
+        self._sources: dict[str, Asker] = {}
+        self._sights: dict[Lookups | None, int] = {}
         self._expires_s = 0.0
-        """Both are emptied then."""
+        """All three are emptied then."""
         self._forwards = 0
         self._connections: dict[trio.CancelScope, None] = {}
         """The one that has been idle for longest comes first."""
 
     def _expire(self) -> None:
         if trio.current_time() >= self._expires_s or len(self._cache) + len(self._sources) > CACHED_MAX:
-            self._cache, self._sources, self._expires_s = {}, {}, trio.current_time() + TTL_S
+            self._cache, self._sources, self._sights, self._expires_s = {}, {}, {}, trio.current_time() + TTL_S
             self._answers.ranges = self._ranges()
 
-    def _source(self, sender: str) -> Source:
+    def _asker(self, sender: str) -> Asker:
         if sender not in self._sources:
             address, there = parse_address(sender.partition("%")[0]), []
             with suppress(OSError):  # in a shortage
                 there = [one.interface for one in self._table.read()]
-            networks = (*self._answers.ranges, *(one.network[0] for one in there))
-            if to_address(address).is_loopback or any(one.address == address for one in there):
-                self._sources[sender] = Source.THIS_HOST
+            is_managed = any(address in whole.range for whole in self._answers.ranges)
+            beside = [one.address for one in there if address in one.network[0].range]
+            if to_address(address).is_loopback or address in beside:
+                source = Source.THIS_HOST
             else:
-                self._sources[sender] = (
-                    Source.CONTAINER if any(address in n.range for n in networks) else Source.STRANGER
-                )
+                source = Source.CONTAINER if is_managed or beside else Source.STRANGER
+            # The machines on the network of --dns-listen find what the host finds.
+            is_host = source is Source.THIS_HOST or (self._own in beside and not is_managed)
+            seen = self._answers.lookups and self._answers.lookups.seen_from(address, is_host=is_host)
+            self._sources[sender] = Asker(source, seen, self._sights.setdefault(seen, len(self._sights)))
         return self._sources[sender]
 
     def _answer(self, query: bytes, sender: str, *, over_tcp: bool) -> bytes | NoAnswer:
-        if (source := self._source(sender)) is Source.STRANGER or len(query) > QUERY_BYTES_MAX:
+        source, seen, sight = self._asker(sender)
+        if source is Source.STRANGER or len(query) > QUERY_BYTES_MAX:
             return NoAnswer.DROP
-        key = query[2:], over_tcp
+        key = query[2:], over_tcp, sight
         if (answer := self._cache.get(key)) is None:
             try:
-                answer = self._answers.to(query, over_tcp=over_tcp)
+                answer = self._answers.to(query, over_tcp=over_tcp, seen=seen)
             except Exception:  # no packet may end the daemon
                 logger.exception("cannot answer a DNS query of %s", sender, extra={"kind": "dns"})
                 answer = NoAnswer.DROP
@@ -154,7 +168,7 @@ class Server:
                     await trio.sleep(RETRY_S)
                     continue
                 self._expire()
-                if self._source(client[0]) is Source.STRANGER:
+                if self._asker(client[0]).source is Source.STRANGER:
                     connection.close()
                     continue
                 if len(self._connections) >= CONNECTIONS_MAX:

@@ -6,7 +6,7 @@ import os
 from argparse import Namespace
 from collections.abc import Iterable
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 
 from ringipam import Client
@@ -20,9 +20,10 @@ from ringipam.kernel import advertisements
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import ELSEWHERE, mtu_towards
-from ringipam.model.address import Cidr, block_length, parse_cidr
+from ringipam.model.address import Cidr, address_text, block_length, parse_cidr
 from ringipam.model.closed import closed_ranges, open_ranges
 from ringipam.model.lease import BLOCK, RETURNED_BY, Lease, with_helpers
+from ringipam.model.networks import Networks
 from ringipam.terminal.output import print_answer, warn
 from ringipam.terminal.progress import waits_for, waits_for_daemon
 
@@ -60,13 +61,31 @@ def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
         if mtu := options.mtu or blocks.tunnel_mtu() or _mtu_of_the_way_out(subnets):
             settings.append(f"--opt=mtu={mtu}")
         waits_for("Podman")
-        podman("network", "create", *settings, options.name)
+        podman("network", "create", *settings, *_joining(subnets, blocks.networks), options.name)
     except RingIpamError:
         with suppress(RingIpamError):
             if options.name not in [one.name for one in _networks()]:  # so Podman never had these blocks from us
                 blocks.release(lease for lease in blocks.leases() if lease not in earlier)
         raise
     return subnets
+
+
+def _joining(blocks: list[Cidr], networks: Networks) -> list[str]:
+    """Return the options for blocks that lie in a network.
+
+    With a route to the whole network, a container in two networks uses the right interface. aardvark-dns would ask for
+    names as the host, which finds those of all networks.
+    """
+    if not (name := networks.of(blocks[0].start)):
+        return []
+    has_routes = "--route" in podman("network", "create", "--help")
+    pairs = ((subnet, block) for subnet in networks.subnets[name] for block in blocks if has_routes)
+    routes = (
+        f"--route={one},{address_text(block.start + 1)}"
+        for one, block in pairs
+        if one.family == block.family and one != block
+    )
+    return ["--disable-dns", *routes]
 
 
 def _mtu_of_the_way_out(subnets: list[Cidr]) -> int | None:
@@ -144,10 +163,24 @@ class _Blocks:
         first = self._pool(options.pool) if options.pool else largest[min(largest)]
         wanted = [(block_length(first) if options.block is None else options.block, options.pool)]
         if options.ipv6 and first.family == 4:
-            if 6 not in largest:
+            if network := self.networks.of(first.start):
+                wanted.append(self._ipv6_of(network))
+            elif 6 in largest:
+                wanted.append((block_length(largest[6]), ""))
+            else:
                 raise RequestError("the cluster has no IPv6 range: add one with `ringipam range add`")
-            wanted.append((block_length(largest[6]), ""))
         return [self._lease(length, pool=pool) for length, pool in wanted]
+
+    @cached_property
+    def networks(self) -> Networks:
+        return Networks.in_plan(self._daemon.plan()["plan"])
+
+    def _ipv6_of(self, network: str) -> tuple[int, str]:
+        """Return the prefix length and pool of a network's IPv6 block. Any other block would open its containers."""
+        for name, pool in self._daemon.plan()["plan"].get("pool", {}).items():
+            if (subnet := parse_cidr(pool["cidr"])).family == 6 and self.networks.of(subnet.start) == network:
+                return block_length(subnet), name
+        raise RequestError(f"the network {network} has no subnet of IPv6: leave out --ipv6, or see docs/networks.md")
 
     def _pool(self, name: str) -> Cidr:
         pools = self._daemon.plan()["plan"].get("pool", {})

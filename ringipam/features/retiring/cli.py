@@ -6,9 +6,8 @@ from argparse import Namespace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ringipam.features.retiring.requests import is_cni_gateway
 from ringipam.model.address import parse_range
-from ringipam.model.lease import BLOCK, Lease, holder_text, is_gateway_id
+from ringipam.model.lease import BLOCK, Lease, holder_text, is_cni_gateway, is_gateway_id
 from ringipam.terminal.arguments import (
     DAEMON,
     YES,

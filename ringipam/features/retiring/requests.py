@@ -10,7 +10,7 @@ from ringipam.api.request import Answer, Ask, Outer, Report, Request, about, ser
 from ringipam.errors import InUseError, NotReadyError
 from ringipam.model.address import Cidr, Network, parse_range
 from ringipam.model.closed import DRAINING, RETIRED, Closed
-from ringipam.model.lease import Lease, LeaseFilter, holder_text, is_own_gateway
+from ringipam.model.lease import Lease, LeaseFilter, holder_text, is_cni_gateway
 
 NAMED_MAX = 3
 GATEWAYS_MS = 1_000
@@ -170,8 +170,3 @@ class RetireRange(Request[RangeStateReport], frozen=True):
         if left.unreachable:
             text = f"{self.range} {outcome}: {', '.join(left.unreachable)} may have leases there; see `ringipam peers`"
             raise NotReadyError(text, unconfirmed=left.unreachable)
-
-
-def is_cni_gateway(lease: Lease) -> bool:
-    """Whether a host has chosen this gateway for its CNI networks. No DEL releases it."""
-    return is_own_gateway(lease) and lease.via == "cni"

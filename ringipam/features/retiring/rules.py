@@ -21,7 +21,6 @@ from ringipam.features.retiring.requests import (
     State,
     Surveyed,
     SurveyRange,
-    is_cni_gateway,
 )
 from ringipam.model.address import Cidr
 from ringipam.model.closed import DRAINING, RANGE, RETIRED
@@ -139,13 +138,5 @@ class SpareGateways(Part):
             self._looking.stop()
 
     def _release(self) -> None:
-        """Release each gateway that is alone in its subnet. An address on an interface is still in use."""
-        if self.history.on_hold or not self.unleased.is_watched:
-            return
         for whole in self.pools.closed:
-            leases = self.holders.leases_within(*whole.range)
-            others = [one.at for one in leases if not is_cni_gateway(one)]
-            for gateway in filter(is_cni_gateway, leases):
-                subnet = gateway.block.range
-                if gateway.at not in self.unleased.leased_own and not any(at in subnet for at in others):
-                    self._releases.drop(gateway)
+            self._releases.drop_spare_gateways(whole.range)

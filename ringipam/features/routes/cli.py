@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from ringipam.errors import DaemonUnreachableError, RequestError
 from ringipam.model.address import parse_cidr
 from ringipam.model.lease import with_helpers
+from ringipam.model.networks import Networks
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -47,7 +48,10 @@ def add_commands(commands: Commands) -> None:
         "routes",
         "show and test the routes to containers on other hosts",
         _routes,
-        flag("--remove", "remove all routes, firewall rules and tunnels of ringipam from this host"),
+        flag(
+            "--remove",
+            "remove all routes, firewall rules and tunnels of ringipam from this host, which opens its networks",
+        ),
         flag("--no-test", "send no packets between containers"),
         *DAEMON,
     )
@@ -93,7 +97,7 @@ def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
     unrouted = list(map(parse_cidr, found.get("unrouted", ())))  # a daemon of release 0.4 does not say it
     shown = found["routes"] if found["mode"] == "direct" else ()
     problems = {(one["host"], parse_cidr(one["prefix"]).family): one["problem"] for one in shown}
-    routing = Routing(ranges, unrouted, problems)
+    routing = Routing(ranges, unrouted, problems, Networks.in_plan(daemon.plan()["plan"]))
     return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), routing) if others else []
 
 

@@ -38,7 +38,7 @@ from ringipam.features.routes.ways import (
     own_next_hops,
     resolved,
 )
-from ringipam.host import Host
+from ringipam.host import Host, Routing
 from ringipam.host.strangers import foreign_next_hops, name_servers
 from ringipam.host.upkeep import Problems, answer_to, running
 from ringipam.kernel.addresses import Interface, addresses
@@ -289,9 +289,24 @@ class RouteKeeper:
         hosts = self._hosts()
         self._own = tuple(self._exported()) if hosts else ()
         self._has_hosts_in_ranges = any(map(self._is_managed, hosts))
-        self.firewalls.want(self._needed_opening(is_learning=is_learning))
+        opening = self._needed_opening()
+        # Without other hosts in sight, the rules from before the start may still be needed.
+        is_certain = not is_learning or opening.devices or (self._found.own and not self._found.peers)
+        self.firewalls.want(opening if is_certain else None)
+        self._publish(opening)
         self._keep(remove=not is_learning)
         self._note_missing()
+
+    def _publish(self, opening: Opening) -> None:
+        """Tell other features what they need to know. Only networks do, so it changes seldom without them."""
+        routing = Routing()
+        if self._found.networks:
+            known = {peer: [at] for peer in self._found.peers if (at := literal(peer)) is not None} | self._named
+            routing = Routing(tuple(opening.devices), self._found.unrouted, known, self._is_tunnelled)
+        if routing != self._host.routing:
+            self._host.routing = routing
+            for note in self._host.on_routing:
+                note()
 
     @property
     def _network(self) -> Network:
@@ -467,22 +482,15 @@ class RouteKeeper:
             device = next((device for subnet, device in bridges if subnet.range.covers(prefix.range)), 0)
             yield Entry(prefix, self._host.config.name, Route(prefix, device))
 
-    def _needed_opening(self, *, is_learning: bool) -> Opening | None:
-        """Return what has to pass the firewall, or None while the rules from before the start may still be needed."""
-        ways = self._ways()
-        devices = {host: way.device for host in sorted(self._hosts()) if (way := ways.to(host)) and not way.is_local}
-        if not devices or not self._own:
-            is_only_host = self._found.own and not self._found.peers
-            if is_learning and not is_only_host:
-                return None
-            devices = {}
+    def _needed_opening(self) -> Opening:
+        ways, hosts = self._ways(), sorted(self._hosts()) if self._own else ()
+        devices = {host: way.device for host in hosts if (way := ways.to(host)) and not way.is_local}
         known = sorted({*devices, *self._found.own_addresses}) if devices else ()
-        hosts = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in known]
+        prefixes = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in known]
         names = sorted(map(device_name, {*devices.values()}))
         emptied = {one.family for one in self._found.retired} - {one.family for one in self._ranges}
-        opening = Opening(
-            self._port, sorted(self._ranges, key=str), hosts, names, self._found.unrouted, sorted(emptied)
-        )
+        ranges, pairs = sorted(self._ranges, key=str), list(self._found.networks.pairs())
+        opening = Opening(self._port, ranges, prefixes, names, self._found.unrouted, sorted(emptied), networks=pairs)
         if self._is_tunnelled and names:
             return opening._replace(hosts=(), devices=[self.tunnel.name], tunnel=self.tunnel.name, cards=names)
         return opening

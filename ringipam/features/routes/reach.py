@@ -26,8 +26,9 @@ from ringipam.kernel.netlink import Netlink, family_number
 from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
 from ringipam.kernel.routes import MAIN, Route, Way, forwarding_route, routes, way_to
 from ringipam.kernel.rules import rules_for
-from ringipam.model.address import Cidr, Range, address_text, family_of
+from ringipam.model.address import Cidr, Range, address_text, family_of, parse_address
 from ringipam.model.lease import GATEWAY, SETUP, STATIC, Lease
+from ringipam.model.networks import Networks
 from ringipam.model.paths import FOREIGN_ADDRESSES
 
 TARGETS_MAX = 3
@@ -57,6 +58,7 @@ class Routing(NamedTuple):
     unrouted: Collection[Cidr]
     problems: Mapping[tuple[str, int], str]
     """Host and family → why its routes are missing, or "" if they lead straight to it."""
+    networks: Networks
 
 
 class _Container(NamedTuple):
@@ -66,7 +68,7 @@ class _Container(NamedTuple):
 
 
 def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], routing: Routing) -> list[Tested]:
-    """Test each other host, once for each family in which both hosts have routed containers."""
+    """Test each other host, once for each family in which both hosts have containers that may meet."""
     held: dict[str, list[Lease]] = {}
     lent: dict[str, list[Range]] = {}  # blocks in which only the engine knows its containers
     # A runtime's newest containers are the most likely ones to be running.
@@ -81,15 +83,19 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
             held.setdefault(lease.host, []).append(lease)
         elif lease.returned_by:
             lent.setdefault(lease.host, []).append(lease.span)
-    own = [*(lease.span for lease in held.pop(here, ())), *lent.get(here, ())]
+    own: dict[tuple[int, str], list[Range]] = {}  # by family and network
+    for span in (*(lease.span for lease in held.pop(here, ())), *lent.get(here, ())):
+        own.setdefault((family_of(span.start), routing.networks.of(span.start)), []).append(span)
     held = {host: its for host, its in held.items() if host in others}
     found: list[Tested] = []
     try:
         with Netlink() as netlink:
-            for family in sorted({family_of(one.start) for one in own}):
-                if targets := {host: ats for host in held if (ats := _targets(held[host], family))}:
-                    found += _check_family(netlink, own, targets, routing)
-        why = "no container here has a route to the others; `ringipam setup` tests without one"
+            for (family, network), spans in sorted(own.items()):
+                done = {one.host for one in found if family_of(parse_address(one.source)) == family}
+                reached = {host: _targets(held[host], family, network, routing) for host in held.keys() - done}
+                if targets := {host: ats for host, ats in sorted(reached.items()) if ats}:
+                    found += _check_family(netlink, spans, targets, routing)
+        why = "no container here is routed to one there; `ringipam setup` tests without one"
         why = why if os.geteuid() == 0 else "it needs root"
     except OSError as error:
         why = f"cannot send from a container: {error.strerror}"
@@ -101,11 +107,11 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
     return sorted(found)
 
 
-def _targets(leases: Iterable[Lease], family: int) -> list[int]:
+def _targets(leases: Iterable[Lease], family: int, network: str, routing: Routing) -> list[int]:
     """Choose a few addresses, from different subnets where possible, as an engine may close some of its networks."""
     subnets: dict[Cidr, list[int]] = {}
     for lease in leases:
-        if lease.block.family == family:
+        if lease.block.family == family and routing.networks.of(lease.at) == network:
             subnets.setdefault(lease.block, []).append(lease.at)
     return list(islice(filter(None, chain(*zip_longest(*subnets.values()))), TARGETS_MAX))
 

@@ -9,6 +9,7 @@ from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.api.views import RouteMode
 from ringipam.core.wire.members import Tunnel
 from ringipam.model.address import Cidr, Range
+from ringipam.model.networks import Networks
 
 
 class PrefixOwner(NamedTuple):
@@ -65,6 +66,7 @@ class FoundRoutes(Struct, frozen=True, gc=False):
     silent: frozenset[str] = frozenset()
     """The names of the hosts that cannot be reached."""
     tunnels: WantedTunnels = WantedTunnels()
+    networks: Networks = Networks()
 
 
 class FindRoutes(Request[FoundRoutes], frozen=True):

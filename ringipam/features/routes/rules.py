@@ -8,6 +8,7 @@ from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.durable import Stored
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
+from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -19,6 +20,10 @@ from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwn
 from ringipam.features.routes.switch import SWITCH, TunnelSwitch, state_of, tunnel_of
 from ringipam.model.address import Cidr, Range, prefixes_of
 from ringipam.model.lease import is_gateway_id
+from ringipam.model.networks import DOCUMENTS
+
+FOLLOWED = SWITCH, *DOCUMENTS
+"""The documents on which the answer depends, beside the pools and groups."""
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -35,7 +40,7 @@ def route_inputs(peer: Peer) -> object:
         state.ranges.all,
         shared.plan,
         shared.needs_changes,
-        shared.documents.get(SWITCH),
+        shared.hash_of(FOLLOWED),
         state.unleased.own,
         peer.disputes.strays,
         bool(leases_matter) and (len(state.leases), state.leases.last, state.register.puts),
@@ -46,6 +51,7 @@ class NextHops(Part):
     def __init__(self, state: State, disputes: Disputes) -> None:
         super().__init__(state)
         self._disputes = disputes
+        self._networks = CurrentNetworks()
         self._found = FoundRoutes()
         self._found_for: object = None
         """What `_found` was computed from."""
@@ -75,6 +81,7 @@ class NextHops(Part):
             list(self.ranges.excluded),
             self.pools.all,
             self._tunnels(members),
+            self._networks(self.shared),
             self.pools.retired,
             self._of_groups(),
             self._groups_elsewhere(),
@@ -178,6 +185,7 @@ class NextHops(Part):
             tuple(sorted(own_addresses)),
             frozenset(map(name_of, self.members.others())) - {name_of(peer) for peer in self.members.in_reach()},
             tunnels._replace(places=self._places(unrouted)) if tunnels.switch else tunnels,
+            self._networks(self.shared),
         )
 
     def _tunnels(self, members: Mapping[str, Member]) -> WantedTunnels:

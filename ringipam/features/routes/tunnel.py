@@ -44,6 +44,7 @@ LOOK_S, SOON_S = 5.0, 0.5
 """How often the interface is read: usually, and while a first handshake is awaited."""
 GRACE_S = 20.0
 """For so long a host may lack its first handshake without a warning."""
+NO_PLACE = "every range is closed, or is a pool"
 OVERHEAD, MTU_MIN, MTU_MAX = 80, 1_280, 1_420
 NO_PLACE = "every range is closed, or is a pool"
 

@@ -18,7 +18,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, L
 from ringipam.core.plan.checks import check_in_no_block
 from ringipam.core.unleased.gateways import may_share
 from ringipam.errors import InUseError, NoSpaceError, OutOfRangeError, RequestError, RingIpamError
-from ringipam.model.address import Cidr, address_text, parse_address
+from ringipam.model.address import Cidr, address_text, parse_address, parse_interface
 from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.parents import DockerParents
@@ -26,7 +26,15 @@ from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_i
 from ringipam.runtimes.docker.subnets import NamedSubnets
 from ringipam.runtimes.docker.unanswered import UnansweredReleases
 from ringipam.runtimes.leases import RuntimeLeases
-from ringipam.server.questions import planned_pool, planned_pools, preferred, ranges, recovered_leases, release
+from ringipam.server.questions import (
+    planned_networks,
+    planned_pool,
+    planned_pools,
+    preferred,
+    ranges,
+    recovered_leases,
+    release,
+)
 from ringipam.server.routes import Asker
 
 TIMEOUT_MS = 30_000
@@ -36,6 +44,7 @@ REPEAT_S = 30.0
 OFFERS_MAX = 32
 """Maximum number of blocks or pools that were offered for networks that do not exist yet. If one overlaps a route of
 the host, Docker refuses it without releasing it, and asks again, endlessly."""
+TOGETHER_S = 5.0
 DOCKER = "docker"
 POOL = "ringipam.pool"
 GATEWAY, ENDPOINT, BLOCK = "gateway", "endpoint", "pool"
@@ -73,6 +82,8 @@ class Driver:
         """Address → when Docker has released it. The reconciler leases those again that a container still has."""
         self._earlier: dict[int, str] = {}
         """Address → the number of its lease at the start, until Docker has released that address."""
+        self._last_network = "", 0.0
+        """The network of the last request for a pool, and until when a further request belongs to it."""
         self._repeats_until_s = 0.0
         self._unanswered = UnansweredReleases(socket)
         self._repeated = self._unanswered.read()
@@ -94,6 +105,7 @@ class Driver:
         if name := pools.planned(request):
             request = replace(request, pool=await self._subnet_of(name))
         request = pools.without_subnet(request)
+        await self._check_network(request)
         if request.pool:
             pool = pools.named_pool(request, await ranges(self._asker))
             if name:
@@ -110,6 +122,19 @@ class Driver:
         lease = await self._block(holder, wanted)
         self.unused_blocks.add(holder)
         return DockerPool(request.address_space, lease.block, block=(holder, lease.lease))
+
+    async def _check_network(self, request: PoolRequest) -> None:
+        """Raise RequestError for IPv6 on a bridge of a network.
+
+        A subnet of its own would lie outside the network, and open the containers to all others. The network's own
+        would not be reached, as IPv6 has no proxy ARP. Docker does not say which requests are for one bridge, but it
+        asks for IPv6 right after IPv4.
+        """
+        name = (await planned_networks(self._asker)).of(parse_interface(request.pool)[0]) if request.pool else ""
+        (before, until_s), self._last_network = self._last_network, (name, trio.current_time() + TOGETHER_S)
+        if request.v6 and (name := name or (before if trio.current_time() < until_s else "")):
+            self._last_network = "", 0.0
+            raise RequestError(f"Docker joins the network {name} only with IPv4: leave out --ipv6")
 
     def _count_offer(self, name: str, subnet: Cidr) -> None:
         """Raise RequestError if Docker asks for a pool of the plan again and again, as it does for blocks."""

@@ -51,6 +51,7 @@ PERMISSIONS = {
         GET /v1/machines
         GET /v1/map
         GET /v1/names
+        GET /v1/networks
         GET /v1/overview
         GET /v1/page
         GET /v1/peers
@@ -98,6 +99,8 @@ PERMISSIONS = {
         DELETE /v1/machines/{machine}
         PUT /v1/names/{set}
         DELETE /v1/names/{set}
+        PUT /v1/networks/{name}
+        DELETE /v1/networks/{name}
         POST /v1/peers
         DELETE /v1/peers/{peer}
         POST /v1/peers/{peer}/forget

@@ -14,6 +14,7 @@ from ringipam.features.dns import publisher
 from ringipam.features.dns.messages import PAGE, NamesChanged, NamesPage, NamesWanted
 from ringipam.features.dns.requests import AwaitNamesWanted, ChangeNames, NameContainers, ServeNames, ShowNames
 from ringipam.model.attachment import HOST_NAME, NAMESPACE, POD
+from ringipam.model.endpoint import Endpoint
 from sim.measure.mesh import mesh
 from sim.world.cluster import World
 from sim.world.network import Weather
@@ -67,7 +68,7 @@ def test_an_engine_names_only_addresses_that_are_leased_on_its_host() -> None:
     own, block = start(world, "h2", "_"), leased(answer(world, "h2", AllocateBlock("b", 28, None, 5_000)))
     told = {own: {"own", "shell.weave.local.", "shell.example.org."}, block.at + 2: {"inside"}, foreign: {"stolen"}}
 
-    answer(world, "h2", NameContainers({address: frozenset(found) for address, found in told.items()}))
+    answer(world, "h2", NameContainers({address: Endpoint(frozenset(found)) for address, found in told.items()}))
     world.run_for(AGREED_MS)
     assert (names(world), lookups.names(own)) == ({"own", "shell", "inside"}, {"own", "shell"})
 
@@ -116,7 +117,7 @@ def test_a_restart_replaces_a_table_of_several_pages_as_a_whole() -> None:
     world = cluster()
     serve(world)
     block = leased(answer(world, "h2", AllocateBlock("b", 21, None, 5_000)))
-    many = {block.at + number: frozenset({f"c{number}"}) for number in range(1, 2 * PAGE + 9)}
+    many = {block.at + number: Endpoint(frozenset({f"c{number}"})) for number in range(1, 2 * PAGE + 9)}
     answer(world, "h2", NameContainers(many))
     world.run_for(AGREED_MS)
     assert len(names(world)) == len(many)
@@ -137,7 +138,7 @@ def test_a_new_table_waits_for_the_engines_and_they_are_read_only_while_it_is_wa
     lookups = serve(world)
     assert (wanted.open, lookups.is_complete) == (False, False)
 
-    answer(world, "h2", NameContainers({address: frozenset({"web"})}))
+    answer(world, "h2", NameContainers({address: Endpoint(frozenset({"web"}))}))
     unwanted = world.ask("h2", AwaitNamesWanted(False))
     world.run_until(lambda: lookups.is_complete, AGREED_MS)
     assert (names(world), unwanted.open) == ({"web"}, True)

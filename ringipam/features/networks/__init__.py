@@ -1,0 +1,12 @@
+"""Networks: containers of one network reach each other, and other containers do not (docs/networks.md).
+
+A network is a table of the address plan that names the subnets of pools. Each host filters the packets that it forwards
+by their addresses, so nothing has to follow the containers.
+
+    requests.py ──▶ creating.py, rules.py ──▶ the plan ──▶ host.py ──▶ filter.py ──▶ nftables
+
+It fails closed. Only hosts that can filter have the tag that the pools demand, so the others issue nothing there. Nor
+do they or their containers get in.
+"""
+
+COMMANDS = {"Connect containers": ("network",)}

@@ -1,0 +1,77 @@
+"""The commands `network create`, `network list` and `network remove`."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+
+from ringipam.model.address import parse_subnet
+from ringipam.terminal import progress
+from ringipam.terminal.arguments import DAEMON, Commands, add_command, add_group, argument, checked, client
+from ringipam.terminal.output import print_answer, print_json, print_rows, warn
+
+CREATE = (
+    "Run it once, on any host. Containers of the network reach each other and find each other by name, on whatever"
+    " host; other containers do neither. It can be repeated."
+)
+REMOVE = "It refuses while a container, or a network of Docker or Podman, has an address there."
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "network", "keep containers apart in networks that span hosts", "create|list|remove")
+    name = argument("name", "NAME")
+    add_command(
+        actions,
+        "create",
+        "make a network, and say how containers join it",
+        _create,
+        name,
+        argument("--size", "LEN", "the prefix length of its subnet (20, or more in a small range)", type=int),
+        argument("--subnet", "CIDR", "exactly this subnet, also while a host is silent", type=checked(parse_subnet)),
+        *DAEMON,
+        epilog=CREATE,
+    )
+    add_command(actions, "list", "show the networks, and the hosts that are left out", _list, *DAEMON)
+    add_command(actions, "remove", "remove an empty network", _remove, name, *DAEMON, epilog=REMOVE)
+
+
+def _create(options: Namespace) -> None:
+    daemon = client(options)
+    if not daemon.status()["cluster"]:
+        daemon.prime()
+    progress.waits_for("the other hosts")
+    done = daemon.create_network(options.name, options.size, options.subnet)
+    name, subnets = done["network"]["name"], " and ".join(done["network"]["subnets"])
+    pool, *_ = *done["network"]["pools"], name
+    print_answer(
+        options,
+        done,
+        f"created the network {name} with {subnets}"
+        if done["changed"]
+        else f"the network {name} exists, with {subnets}",
+        "to join it, on each host:",
+        f"  Docker  docker network create --ipam-driver ringipam --ipam-opt pool={pool} {name}",
+        f"  Podman  ringipam podman create {name} --pool {pool}",
+        f'  CNI     write "pool": "{pool}" into "ipam"',
+    )
+    if not options.json:
+        left_out = (f"{one['host']} is left out: {one['reason']}" for one in daemon.networks()["left_out"])
+        for text in (*done["warnings"], *left_out):
+            warn(f"warning: {text}")
+
+
+def _list(options: Namespace) -> None:
+    found = client(options).networks()
+    if options.json:
+        print_json(found)
+        return
+    rows = [(one["name"], " ".join(one["subnets"]), " ".join(one["pools"])) for one in found["networks"]]
+    print_rows(("NETWORK", "SUBNETS", "POOLS"), rows, "no networks: `ringipam network create NAME` makes one")
+    for one in found["left_out"]:
+        print(f"{one['host']} is left out: {one['reason']}")
+
+
+def _remove(options: Namespace) -> None:
+    done = client(options).remove_network(options.name)
+    print_answer(options, done, f"removed the network {done['network']['name']}")
+    for text in () if options.json else done["warnings"]:
+        warn(f"warning: {text}")

@@ -1,0 +1,89 @@
+"""The rules that keep networks apart, in the language of nftables. It does no I/O.
+
+They come after the translation of published ports, and before routing. A packet between hosts meets them twice. The
+sending host drops too, before masquerading can give a container's packet the address of the host.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain
+from typing import NamedTuple
+
+from ringipam.core.ring.intervals import difference, merged
+from ringipam.kernel.nftables import PROTOCOLS
+from ringipam.kernel.own_table import members
+from ringipam.model.address import Range, address_text, family_of, parse_address, parse_cidr
+from ringipam.model.networks import Network, Networks
+
+HOSTS = "hosts"
+"""The comment of the rule that lets hosts in."""
+
+
+class Filter(NamedTuple):
+    networks: Networks
+    ranges: Collection[Range] = ()
+    others: Collection[Range] = ()
+    """The parts of the ranges that are no containers: devices, and virtual or excluded addresses."""
+    hosts: Collection[int] = ()
+    """The addresses of the hosts that filter too."""
+    uplinks: Collection[str] = ()
+    """The interfaces that lead to other hosts."""
+
+    def chain(self) -> str:
+        """Return the content of the table, or "" if there is no network."""
+        if not self.networks:
+            return ""
+        rules = [
+            "type filter hook prerouting priority -90",
+            "fib daddr type local accept",
+            # Containers of one bridge find each other from link-local addresses.
+            "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255 accept",
+            *chain(*map(self._forged, PROTOCOLS)),
+            "ct state established,related accept",
+            "ct status dnat accept",
+            *chain(*map(self._new, PROTOCOLS)),
+        ]
+        return "\n".join(("chain networks {", *rules, "}"))
+
+    def _forged(self, family: int) -> Iterator[str]:
+        """A container must not pose as a member. Its host knows where the source really is."""
+        if inside := self._inside(family):
+            names = members(json.dumps(name, ensure_ascii=False) for name in sorted(self.uplinks))
+            local = f" iifname != {names}" if self.uplinks else ""
+            yield f"{PROTOCOLS[family]} daddr {inside}{local} fib saddr . iif oif missing drop"
+
+    def _new(self, family: int) -> Iterator[str]:
+        ip, hosts = PROTOCOLS[family], sorted(host for host in self.hosts if family_of(host) == family)
+        if not (inside := self._inside(family)):
+            return
+        pairs = (f"{source} . {target}" for source, target in self.networks.pairs() if source.family == family)
+        yield f"{ip} saddr . {ip} daddr {members(pairs)} accept"
+        if hosts:
+            yield f'{ip} saddr {members(map(address_text, hosts))} accept comment "{HOSTS}"'
+        yield f"{ip} daddr {inside} drop"
+        if containers := _spans(difference(self.ranges, [*self.others, *((at, at + 1) for at in hosts)]), family):
+            yield f"{ip} saddr {inside} {ip} daddr {containers} drop"
+
+    def _inside(self, family: int) -> str:
+        return _spans(merged(subnet.range for subnet in chain(*self.networks.subnets.values())), family)
+
+
+def _spans(spans: Iterable[Range], family: int) -> str:
+    """Return the spans of a family as a set, or "" if there are none."""
+    ends = [dict.fromkeys((start, end - 1)) for start, end in spans if family_of(start) == family]
+    return members("-".join(map(address_text, pair)) for pair in ends) if ends else ""
+
+
+def hosts_in(listed: str) -> set[int]:
+    """Return the hosts that a table lets in, from what `nft` prints."""
+    found = re.findall(rf'saddr (\{{[^}}]*\}}|\S+) accept comment "{HOSTS}"', listed)
+    return {parse_address(text) for text in re.findall(r"[^\s{},]+", " ".join(found))}
+
+
+def sample() -> str:
+    """Return rules of every kind, to find out whether this host can have them."""
+    networks = Networks({"sample": Network(("198.51.100.0/24",))})
+    return Filter(networks, [parse_cidr("198.51.0.0/16").range], uplinks=["lo"]).chain()

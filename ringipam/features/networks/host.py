@@ -1,0 +1,202 @@
+"""Keeps this host's filter, and connects the bridges of Docker to the rest of their networks.
+
+The filter is written from the stored plan before the daemon is ready, and outlasts it. No address of a network is
+handed out before the filter knows that network.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import AsyncIterator, Coroutine, Iterable
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from dataclasses import replace
+from functools import cache
+from math import inf
+from typing import Any
+
+import trio
+
+from ringipam.api.leases import (
+    AllLeased,
+    Allocate,
+    AllocateAll,
+    AllocateBlock,
+    ClaimAddress,
+    Leased,
+    LeaseList,
+    Release,
+)
+from ringipam.api.request import Answer, Verb
+from ringipam.core.peer import Peer
+from ringipam.core.plan.networks import CurrentNetworks
+from ringipam.core.ring.intervals import to_ranges
+from ringipam.errors import NotReadyError, RingIpamError
+from ringipam.features.networks.bridges import Bridges
+from ringipam.features.networks.filter import Filter, hosts_in, sample
+from ringipam.features.networks.requests import FindFilter, FoundFilter
+from ringipam.host import Host, Routing
+from ringipam.host.upkeep import Problems, answer_to, running
+from ringipam.kernel import nftables
+from ringipam.kernel.netlink import Changes
+from ringipam.kernel.own_table import OwnTable, is_accepted
+from ringipam.model.config import Config, parse_endpoint
+from ringipam.model.lease import Lease
+from ringipam.model.names import TAGS_MAX
+from ringipam.model.networks import DOCUMENTS, TAG, Networks
+from ringipam.server.routes import Asker
+
+PAUSE_S, RETRY_S = 0.1, 5.0
+"""The least time between two looks at the filter, and the time after a failure."""
+START_S = 1.0
+"""How long the first filter waits for what the routes know."""
+WAIT_S = 10.0
+"""How long an address of a network waits for the filter."""
+
+
+def for_this_host(config: Config) -> Config:
+    """Give the host the tag of the networks' pools if it can filter. No operator can give it."""
+    tags = tuple(tag for tag in config.tags if tag != TAG)
+    can_filter = config.routes != "off" and len(tags) < TAGS_MAX and _has_nftables()
+    return replace(config, tags=(*tags, TAG) if can_filter else tags)
+
+
+@cache
+def _has_nftables() -> bool:
+    return shutil.which("nft") is not None and is_accepted(sample())
+
+
+@asynccontextmanager
+async def open_host(host: Host) -> AsyncIterator[None]:
+    async with AsyncExitStack() as stack:
+        if TAG in host.config.tags:
+            keeper = FilterKeeper(host)
+            await keeper.start()
+            host.asker = FilteredAsker(host.asker, keeper)
+            await stack.enter_async_context(running(keeper.keep, keeper.bridges.keep))
+        yield
+
+
+class FilterKeeper:
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._table = OwnTable(f"{nftables.MARK}{parse_endpoint(host.config.listen_on)[1]}")
+        self._problems = Problems()
+        host.warn_by(lambda: list(self._problems.values()))
+        self.bridges = Bridges(host.table, self._problems)
+        self._current = CurrentNetworks()
+        self._written = Networks()
+        self._has_written = trio.Event()
+        self._former_hosts: set[int] = set()
+        """Those in the table of the last run. They stay while a member has said nothing, as its daemon may be down."""
+        self._core = host.node.watch(self._inputs)
+        host.on_routing.append(self._core.wake)
+
+    def _inputs(self, peer: Peer) -> object:
+        """The node calls this after most steps."""
+        shared = peer.shared
+        if not self._written:
+            return shared.hash_of(DOCUMENTS)
+        return shared.hash_of(DOCUMENTS), peer.state.members.route_changes, peer.state.ranges.all, shared.group_at
+
+    async def start(self) -> None:
+        if self._host.node.may_hold(lambda peer: bool(self._current(peer.shared))):
+            self._former_hosts = hosts_in(await trio.to_thread.run_sync(self._table.listed) or "")
+            with trio.move_on_after(START_S):
+                while self._host.routing is None:
+                    self._core.take()
+                    await self._core.wait()
+            await self._look()
+
+    async def keep(self) -> None:
+        """Look after each change of the ring, the routes or nftables, until cancelled."""
+        with ExitStack() as stack:
+            changes = None
+            while True:
+                self._core.take()
+                if changes is not None:
+                    changes.any()
+                is_done = await self._look()
+                if changes is None and self._written:
+                    with suppress(OSError):
+                        changes = stack.enter_context(Changes(nftables.RULES, nftables.NETLINK_NETFILTER))
+                        continue
+                await trio.sleep(PAUSE_S)
+                with self._core.until_changed(inf if is_done else trio.current_time() + RETRY_S):
+                    await (trio.lowlevel.wait_readable(changes) if changes and self._written else trio.sleep_forever())
+
+    async def _look(self) -> bool:
+        """Returns whether the filter is as it should be."""
+        with suppress(RingIpamError), self._problems.reporting("filter of networks"):  # the disk fails
+            found = await answer_to(self._host.node, FindFilter())
+            chain = self._filter(found, self._host.routing or Routing()).chain()
+            if not self._table.is_known_empty or chain:
+                await trio.to_thread.run_sync(self._table.keep, chain)
+            self._written = found.networks
+            self.bridges.follow(found.networks)
+            self._has_written.set()
+            self._has_written = trio.Event()
+            return True
+        return False
+
+    def _filter(self, found: FoundFilter, routing: Routing) -> Filter:
+        if found.is_complete:
+            self._former_hosts = set()
+        hosts = set(self._former_hosts)
+        for address, next_hops, in_tunnel in found.hosts:
+            hosts.update(in_tunnel, () if routing.is_tunnelled else (*routing.addresses.get(address, ()), *next_hops))
+        others = [*(part.range for part in routing.unrouted), *to_ranges(found.virtual)]
+        return Filter(found.networks, found.ranges, others, hosts, routing.uplinks)
+
+    def lacks(self, leases: Iterable[Lease]) -> bool:
+        """Whether one of these addresses is in a network that the filter does not know yet."""
+
+        def is_lacking(peer: Peer) -> bool:
+            networks = self._current(peer.shared)
+            return bool(networks) and any(networks.of(lease.at) != self._written.of(lease.at) for lease in leases)
+
+        return self._host.node.may_hold(is_lacking)
+
+    async def wait_for(self, leases: list[Lease]) -> None:
+        """Raises NotReadyError."""
+        with trio.move_on_after(WAIT_S):
+            while self.lacks(leases):
+                await self._has_written.wait()
+            return
+        why = "; ".join(self._problems.values()) or "see `ringipam status`"
+        raise NotReadyError(f"this host does not keep that network apart yet, so nothing was leased: {why}")
+
+
+class FilteredAsker:
+    def __init__(self, asker: Asker, keeper: FilterKeeper) -> None:
+        self._asker, self._keeper = asker, keeper
+
+    def ask(self, verb: Verb) -> Coroutine[Any, Any, Answer]:
+        """This is no coroutine itself, so that all other requests cost only a call."""
+        kind = type(verb)
+        if kind is Release and self._keeper.bridges.any:
+            return self._release(verb)
+        if kind in (AllocateAll, AllocateBlock, ClaimAddress) or (
+            type(verb) is Allocate and (verb.subnet or verb.pool)
+        ):
+            return self._lease(verb)
+        return self._asker.ask(verb)
+
+    async def _lease(self, verb: Verb) -> Answer:
+        """The request can wait for its pool, so only the answer tells whether it is for a network."""
+        answer = await self._asker.ask(verb)
+        found = answer.leased if isinstance(answer, AllLeased) else [answer] if isinstance(answer, Leased) else []
+        if self._keeper.lacks(leases := [one.lease for one in found]):
+            try:
+                await self._keeper.wait_for(leases)
+            except BaseException:  # also if the caller has gone (safety.md S18)
+                for lease in (one.lease for one in found if one.new):
+                    with trio.move_on_after(WAIT_S, shield=True), suppress(RingIpamError):
+                        await self._asker.ask(Release(lease.id, lease=lease.lease))
+                raise
+        return answer
+
+    async def _release(self, verb: Verb) -> Answer:
+        answer = await self._asker.ask(verb)
+        for lease in answer.leases if isinstance(answer, LeaseList) else ():
+            self._keeper.bridges.announce(lease.at)
+        return answer

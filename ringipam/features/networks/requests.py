@@ -1,0 +1,148 @@
+"""The requests about networks, their answers, and the table `[network.NAME]` of the address plan."""
+
+from typing import Annotated, NamedTuple
+
+from msgspec import Meta, Struct
+
+from ringipam.api.leases import LeaseList, Leases
+from ringipam.api.request import Answer, Ask, Outer, Report, Request, about, served
+from ringipam.errors import InUseError, NotReadyError, RequestError
+from ringipam.model import address
+from ringipam.model.address import Cidr, Range, parse_subnet
+from ringipam.model.lease import LeaseFilter, holder_text, is_cni_gateway
+from ringipam.model.names import check_name, names_text
+from ringipam.model.networks import NETWORK, TAG, Network, Networks
+from ringipam.model.plan import POOLS_MAX, TABLES, Plan, Table
+from ringipam.model.text import typed
+
+NAMED_MAX = 3
+SUBNETS_MAX = 16
+
+
+class _Written(Network, frozen=True, forbid_unknown_fields=True):
+    """As an operator writes it. A stored table may have fields of a later release, and still counts."""
+
+
+def _check_table(entry: _Written, plan: Plan) -> Network:
+    subnets = list(dict.fromkeys(parse_subnet("".join(typed(text).split())) for text in entry.subnets))
+    if not 0 < len(subnets) <= SUBNETS_MAX:
+        raise RequestError(f"subnets names 1 to {SUBNETS_MAX} subnets, each that of a pool")
+    pools = {pool.subnet: (name, pool) for name, pool in plan.pool.items()}
+    for subnet in subnets:
+        if subnet not in pools:
+            raise RequestError(f'the plan needs a pool with cidr = "{subnet}" and hosts = ["{TAG}"]')
+        name, pool = pools[subnet]
+        if pool.hosts != (TAG,):
+            raise RequestError(f'the pool {name} needs hosts = ["{TAG}"], so that only hosts that filter use it')
+        if pool.announce or not pool.managed:
+            raise RequestError(f"the pool {name} has announce or managed = false, so no host could filter its packets")
+    return Network(tuple(map(str, subnets)))
+
+
+TABLES[NETWORK] = Table(_Written, POOLS_MAX, _check_table)
+
+Name = Annotated[str, Outer("The name of the network.", lambda name: check_name("the name of a network", typed(name)))]
+
+
+class NetworkReport(Report):
+    name: str
+    subnets: list[str]
+    pools: Annotated[list[str], about("The pools with these subnets, which a container names to join.")]
+
+
+class LeftOutReport(Report):
+    host: str
+    reason: str
+
+
+class NetworksReport(Report):
+    networks: list[NetworkReport]
+    left_out: Annotated[list[LeftOutReport], about("Hosts that cannot keep networks apart, and are in none.")]
+
+
+@served("GET /v1/networks", "networks", "read")
+class ShowNetworks(Request[NetworksReport], frozen=True):
+    """Show the networks, and the hosts that are left out of them."""
+
+
+class ChangedNetworkReport(Report):
+    network: NetworkReport
+    changed: bool
+    warnings: list[str]
+
+
+@served("PUT /v1/networks/{name}", "create_network", "admin")
+class CreateNetwork(Request[ChangedNetworkReport], frozen=True):
+    """Make a network of a subnet in which nothing is leased. It can be repeated.
+
+    Without `subnet`, it raises NotReadyError if a host is silent or runs an earlier release.
+    """
+
+    name: Name
+    size: Annotated[
+        int | None,
+        Outer("The prefix length. Default: 20, or more in a small range.", type=Annotated[int, Meta(ge=0, le=128)]),
+    ] = None
+    subnet: Annotated[
+        Cidr | None, Outer("Exactly this subnet, as a CIDR.", parse_subnet, str, also=address.Network)
+    ] = None
+
+
+class FindNetwork(Request[NetworkReport], frozen=True):
+    """Return a network, or raise NotFoundError."""
+
+    name: str
+
+
+class DeleteNetwork(Request[ChangedNetworkReport], frozen=True):
+    """Delete a network from the plan. Its caller has seen that it is empty."""
+
+    name: str
+
+
+@served("DELETE /v1/networks/{name}", "remove_network", "admin", once=True)
+class RemoveNetwork(Request[ChangedNetworkReport], frozen=True):
+    """Remove a network, with the pool of its name.
+
+    It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
+    """
+
+    name: Name
+
+    async def send(self, ask: Ask) -> Answer:
+        network = await ask(FindNetwork(self.name))
+        assert isinstance(network, NetworkReport)
+        for start, end in (parse_subnet(text).range for text in network.subnets):
+            found = await ask(Leases(cluster=True, where=LeaseFilter(start=start, end=end)))
+            assert isinstance(found, LeaseList)
+            if leases := [lease for lease in found.leases if not is_cni_gateway(lease)]:
+                users = names_text([f"{holder_text(lease)} on {lease.host}" for lease in leases], NAMED_MAX)
+                raise InUseError(
+                    f"the network {self.name} still has {users}: first remove its containers, and its networks of"
+                    " Docker and Podman on each host"
+                )
+            if silent := sorted({*found.unreachable, *found.incomplete, *(copy.host for copy in found.copied)}):
+                raise NotReadyError(f"{names_text(silent)} may have containers in {self.name}: see `ringipam peers`")
+        return await ask(DeleteNetwork(self.name))
+
+
+class FilteringHost(NamedTuple):
+    """Another host that keeps the networks apart."""
+
+    address: str
+    """`HOST:PORT`."""
+    next_hops: tuple[int, ...]
+    in_tunnel: tuple[int, ...]
+
+
+class FoundFilter(Struct, frozen=True):
+    networks: Networks = Networks()
+    ranges: tuple[Range, ...] = ()
+    virtual: tuple[int, ...] = ()
+    hosts: tuple[FilteringHost, ...] = ()
+    is_complete: bool = True
+    """False while a member has said nothing since this host's start."""
+
+
+class FindFilter(Request[FoundFilter], frozen=True):
+    """Show what this host's filter has to know of the ring."""
