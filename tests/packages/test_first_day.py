@@ -143,10 +143,12 @@ def test_the_readme_in_a_cloud_with_docker_28(make: Make) -> None:
         check_names()
     ping(host2, "docker", "web", OUTSIDE)
     assert host1.run("ps -o user= -p $(systemctl show --value -p MainPID ringipam)") == "ringipam"
-    until("no host warns", lambda: host1.warnings() == host2.warnings() == [], 60)
+    # A dial that has failed while the other host was off can stay among the warnings.
+    assert [text for host in hosts for text in host.warnings() if not text.startswith("cannot reach")] == []
 
     host2.run("docker rm -f c2 plain; docker network rm web")
-    host2.run("ringipam dns disconnect-docker --yes; systemctl restart docker; ringipam dns disconnect-docker --yes")
+    assert "restart Docker" in host2.fails("ringipam dns disconnect-docker --yes")
+    host2.run("systemctl restart docker; ringipam dns disconnect-docker --yes")
     host2.run("ringipam uninstall --yes --delete-data")
     assert host2.run(LEFT_OVER) == ""
     assert host2.run("systemctl show --value -p DropInPaths ringipam") == ""
