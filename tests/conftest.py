@@ -34,6 +34,7 @@ BEYOND_CI = (
     *("features/dns/rules/", "features/nodes/", "features/pods/"),
     *("hosts/test_hosts_removed.py", "hosts/test_hosts_without_memory.py", "hosts/test_recovery.py"),
     "features/machines/test_dhcp_after_lost_data.py",
+    "hosts/test_tunnels_switch.py::test_status_and_the_metrics",
 )
 """The long tests of these do not fit into the 40 minutes of CI on a slow machine."""
 IN_CI = (

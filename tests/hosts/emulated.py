@@ -1,0 +1,98 @@
+"""Runs a Python program as root on Debian's kernel under qemu, for modules that this machine's kernel may lack.
+
+The kernel's package is downloaded and unpacked, not installed. The guest has no network card. It sees /usr, Python and
+this repository, and cannot change them.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from shlex import quote
+
+from lab import run
+
+QEMU = "qemu-system-x86_64"
+LACKING = [name for name in (QEMU, "busybox", "cpio", "apt-get") if not shutil.which(name)]
+ROOT = Path(__file__).parents[2]
+FOR_SHARING = "virtio_pci", "9pnet_virtio", "9p"
+MOUNTING = "trans=virtio,ro,cache=loose,msize=512000"
+LIMIT_S = 600
+PASSED = "the program has passed"
+
+
+def run_on_debians_kernel(program: Path, directory: Path, modules: Sequence[str]) -> None:
+    """Fail unless the program exits with 0. The kernel loads the `modules` when it needs them."""
+    kernel, disk = _unpack_kernel(directory), directory / "disk"
+    places = {Path("/usr"), Path(sys.base_prefix), Path(sys.prefix), ROOT}
+    shared = sorted(place for place in places if not places & {*place.parents})
+    for name in "proc", "sys", "dev", "run", "modules":
+        (disk / name).mkdir(parents=True)
+    for name in "bin", "sbin", "lib", "lib64":
+        (disk / name).symlink_to(f"usr/{name}")
+    shutil.copy(str(shutil.which("busybox")), disk)
+
+    def loading(*names: str) -> str:
+        files = list(dict.fromkeys(file for name in names for file in _with_dependencies(kernel, name)))
+        for file in files:
+            shutil.copy(file, disk / "modules")
+        return "; ".join(f"/busybox insmod /modules/{file.name} 2>/dev/null" for file in files)
+
+    _script(disk / "modprobe", 'case "$*" in', *(f"*{name}) {loading(name)};;" for name in modules), "esac")
+    _script(
+        disk / "init",
+        "/busybox mount -t proc none /proc; /busybox mount -t sysfs none /sys; /busybox mount -t devtmpfs none /dev",
+        loading(*FOR_SHARING),
+        "echo /modprobe > /proc/sys/kernel/modprobe",
+        "/busybox mkdir -p /var; /busybox ln -s /run /var/run",
+        *(
+            f"/busybox mkdir -p {place}; /busybox mount -t 9p -o {MOUNTING} s{tag} {place}"
+            for tag, place in enumerate(quote(str(place)) for place in shared)
+        ),
+        f"PATH=/usr/sbin:/usr/bin {quote(sys.executable)} -B {quote(str(program))} && echo {PASSED}",
+        "/busybox reboot -f",
+    )
+    subprocess.run("find . | cpio --quiet -o -H newc > ../initrd", shell=True, cwd=disk, check=True)
+    sharing = "security_model=none,readonly=on,multidevs=remap"
+    command = [
+        *(QEMU, "-accel", "tcg", "-cpu", "max", "-m", "512", "-nic", "none", "-display", "none", "-serial", "stdio"),
+        *("-no-reboot", "-kernel", str(next(kernel.glob("boot/vmlinuz-*"))), "-initrd", str(directory / "initrd")),
+        *("-append", "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check cryptomgr.notests"),
+        *(part for tag, at in enumerate(shared) for part in ("-virtfs", f"local,path={at},mount_tag=s{tag},{sharing}")),
+    ]
+    done = subprocess.run(command, input=b"", capture_output=True, timeout=LIMIT_S, check=False)
+    printed = (done.stdout + done.stderr).decode(errors="replace")
+    shutil.rmtree(kernel)
+    if PASSED not in printed:
+        raise AssertionError(printed)
+
+
+def _unpack_kernel(directory: Path) -> Path:
+    def package() -> list[str]:
+        return re.findall(r"Depends: (linux-image-\S+)", run("apt-cache", "depends", "linux-image-amd64", check=False))
+
+    if not package():
+        run("apt-get", "update", "-qq")
+    run("env", "-C", str(directory), "apt-get", "download", package()[0])
+    (archive,) = directory.glob("*.deb")
+    run("dpkg-deb", "--extract", str(archive), str(directory / "kernel"))
+    archive.unlink()
+    return directory / "kernel"
+
+
+def _with_dependencies(kernel: Path, name: str) -> Iterator[Path]:
+    """Yield the files of a module in the order in which they are loaded; none if it is built in."""
+    for file in kernel.rglob(re.sub("[-_]", "[-_]", name) + ".ko"):
+        (needed,) = re.findall(rb"\0depends=([^\0]*)", file.read_bytes())
+        for other in filter(None, needed.decode().split(",")):
+            yield from _with_dependencies(kernel, other)
+        yield file
+
+
+def _script(path: Path, *lines: str) -> None:
+    path.write_text("\n".join(("#!/busybox sh", *lines, "")))
+    path.chmod(0o755)

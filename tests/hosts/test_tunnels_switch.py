@@ -1,0 +1,317 @@
+"""A running ring gets tunnels only on request and only if they work, and nothing is left of them afterwards."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from ipaddress import ip_address, ip_network
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+from lab import RINGIPAM, Lab, entering, run, until
+from reaching import RANGES
+from routingdaemons import stopped
+from tunnelling import (
+    INTERFACE,
+    MARKS,
+    SECRET,
+    WAIT_S,
+    Container,
+    TunnelHost,
+    arrives,
+    await_all_pairs,
+    await_answer,
+    await_tunnels,
+    connection,
+    exchange,
+    found_ring,
+    recording,
+    socket_in,
+    start_container,
+    tunnel_lab,
+)
+
+from ringipam.kernel.namespaces import processes
+from ringipam.kernel.routes import BACKSTOP
+from ringipam.model.lease import TUNNEL
+
+sys.path.insert(0, str(Path(__file__).parent.parent / "releases"))
+
+from release import Release
+
+pytestmark = MARKS
+
+RELEASE_0_4 = "aa07e0e"
+
+
+class Ring(NamedTuple):
+    lab: Lab
+    hosts: list[TunnelHost]
+    containers: list[Container]
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ring]:
+    """Two hosts with direct routes. The second has joined with --tunnels, which counts only for a founder."""
+    with tunnel_lab(tmp_path_factory.mktemp("running"), 2) as lab:
+        found_ring(lab.hosts, joining=["--tunnels"])
+        yield Ring(lab, lab.hosts, list(map(start_container, lab.hosts)))
+
+
+@pytest.fixture
+def ring(running: Ring) -> Iterator[Ring]:
+    """The same ring, with its tunnels off."""
+    await_direct(running)
+    yield running
+    running.hosts[0].cli("tunnels", "off")
+
+
+def traces(host: TunnelHost) -> list[str]:
+    """Return what there is of a tunnel on a host, apart from its leases."""
+    listings = "ip -o link", "ip -4 route", "ip -6 route", "iptables-save", "ip6tables-save", "nft list ruleset"
+    lines = [line for listing in listings for line in host.run(listing).splitlines()]
+    programs = [run("ps", "-o", "comm=", str(process), check=False) for process in processes(host.namespace)]
+    return [
+        *(
+            line
+            for line in lines
+            if re.search(rf'{INTERFACE}(["\s:]|-tunnel|$)(?<!/\* {INTERFACE} )|TCPMSS|metric {BACKSTOP}', line)
+        ),
+        *host.run("ss -Hlun sport 6783").splitlines(),
+        *(program for program in programs if "wireguard" in program),
+    ]
+
+
+def leased(host: TunnelHost) -> list[str]:
+    return [lease["address"] for lease in host.view("leases")["leases"] if lease["id"] == TUNNEL]
+
+
+def link_local(host: TunnelHost) -> str:
+    return re.findall(r"fe80:[^/]+", host.run("ip -6 address show br0"))[0]
+
+
+def await_no_trace(host: TunnelHost) -> None:
+    try:
+        until("nothing is left", lambda: not traces(host) and not (host.daemon and leased(host)), WAIT_S)
+    except AssertionError:
+        raise AssertionError(f"{host.name} still has {traces(host) or leased(host)}") from None
+
+
+def await_device(ring: Ring, device: str) -> None:
+    for host, remote in zip(ring.hosts, reversed(ring.containers), strict=True):
+        for address in remote.addresses:
+            until(f"a route by {device}", lambda host=host, to=address: host.device_towards(to) == device, WAIT_S)
+    await_all_pairs(ring.containers)
+
+
+def await_direct(ring: Ring) -> None:
+    await_device(ring, "br0")
+    for host in ring.hosts:
+        await_no_trace(host)
+
+
+@contextmanager
+def without_udp(lab: Lab) -> Iterator[None]:
+    rules = "table bridge closed { chain passing { type filter hook forward priority 0; udp dport 6783 drop; }; }"
+    run(*entering(lab.switch), "nft", "--file", "-", input_text=rules)
+    try:
+        yield
+    finally:
+        run(*entering(lab.switch), "nft", "delete table bridge closed")
+
+
+def test_nobody_gets_tunnels_unasked_and_status_says_so(ring: Ring) -> None:
+    founder, joined = ring.hosts
+
+    assert [traces(host) for host in ring.hosts] == [[], []]
+    assert "the tunnels are off" in founder.cli("tunnels")
+    assert "ringipam_tunnels 0.0" in founder.http("GET", "/metrics")[1]
+    assert "tunnel" not in founder.warnings()
+    assert "nothing between containers is encrypted: run `ringipam tunnels on`" in joined.warnings()
+
+
+def test_the_tunnels_stay_off_while_udp_is_blocked(ring: Ring) -> None:
+    def refusal_names_the_port() -> bool:
+        status, said = ring.hosts[0].fails("tunnels", "on", "--timeout", "3")
+        assert status
+        return "h2 has no handshake with h1 (open UDP port 6783" in said  # a busy host has not answered yet
+
+    with without_udp(ring.lab):
+        until("the refusal names the port", refusal_names_the_port, WAIT_S)
+
+        await_direct(ring)
+
+
+def test_the_tunnels_stay_off_if_another_program_has_the_port(ring: Ring) -> None:
+    first, second = ring.hosts
+    with socket_in(second.namespace, second.address) as other_program:
+        other_program.bind(("", 6783))
+
+        status, said = first.fails("tunnels", "on")
+
+    assert status
+    assert "h2 has no tunnel, as cannot open UDP port 6783" in said
+    await_direct(ring)
+
+
+def test_a_connection_outlasts_both_switches_and_nothing_is_left(ring: Ring) -> None:
+    sender, receiver = ring.containers
+
+    def rules() -> set[tuple[str, str]]:
+        saved = ((host, host.run(program)) for host in ring.hosts for program in ("iptables-save", "ip6tables-save"))
+        return {(host.name, rule) for host, text in saved for rule in re.findall("^-A.*", text, re.MULTILINE)}
+
+    # The firewall may still name a host's address in the tunnel, from the attempt of an earlier test.
+    before = {(host, rule) for host, rule in rules() if not re.search(r" (10\.\S+/32|fd32:\S+/128)", rule)}
+    with connection(sender.namespace, receiver.namespace, receiver.addresses[0]) as ends:
+        with recording(ring.hosts[0]) as direct:
+            exchange(ends)
+        assert ring.hosts[1].cli("tunnels", "on") == "the tunnels are on\n"
+        await_device(ring, INTERFACE)
+        with recording(ring.hosts[0]) as tunnelled:
+            exchange(ends)
+        assert "tunnel" not in ring.hosts[1].warnings()
+        assert ring.hosts[0].cli("tunnels", "off") == "the tunnels are off\n"
+        await_direct(ring)
+        exchange(ends)
+
+    assert direct.count(SECRET) > 0
+    assert tunnelled.count(SECRET) == 0
+    with suppress(AssertionError):
+        until("the firewalls are as before", lambda: rules() == before, WAIT_S)
+    assert rules() == before
+
+
+def test_packets_never_fall_back_to_plain_text(ring: Ring) -> None:
+    """Neither without UDP, nor while the interface is missing and no daemon notices it."""
+    host, (sender, receiver) = ring.hosts[0], ring.containers
+    host.cli("tunnels", "on")
+    await_device(ring, INTERFACE)
+    host.run(f"ip route add default via {ring.hosts[1].address}")
+    host.run(f"ip -6 route add default via {link_local(ring.hosts[1])} dev br0")
+
+    def any_arrives() -> bool:
+        return any(arrives(sender.namespace, receiver.namespace, address) for address in receiver.addresses)
+
+    try:
+        with without_udp(ring.lab), recording(host) as frames:
+            assert not any_arrives()
+            with stopped(host.daemon):
+                host.run(f"ip link delete {INTERFACE}")
+                assert not any_arrives()
+            assert not any_arrives()
+    finally:
+        host.run("ip route delete default")
+        host.run("ip -6 route delete default")
+
+    assert frames.count(SECRET) == 0
+
+
+def test_status_and_the_metrics_name_a_host_without_a_handshake(ring: Ring) -> None:
+    host = ring.hosts[0]
+
+    with without_udp(ring.lab):
+        host.cli("tunnels", "on", "--force", "--timeout", "1")
+
+        until("a warning", lambda: "no tunnel leads to h2: no handshake: open UDP port 6783" in host.warnings(), WAIT_S)
+        assert 'ringipam_tunnel_hosts{state="no_handshake"} 1.0' in host.http("GET", "/metrics")[1]
+
+    until("the warning ends", lambda: "tunnel" not in host.warnings(), WAIT_S)
+    await_device(ring, INTERFACE)
+
+
+def test_the_tunnels_stay_off_with_a_host_of_release_0_4(tmp_path: Path) -> None:
+    with tunnel_lab(tmp_path, 2) as lab:
+        new, old = lab.hosts
+        old.program = Release(RELEASE_0_4, tmp_path).program
+        found_ring(lab.hosts)
+        ring = Ring(lab, lab.hosts, list(map(start_container, lab.hosts)))
+        await_direct(ring)
+
+        status, said = new.fails("tunnels", "on")
+
+        assert status
+        assert re.search("the tunnels stay off: .*h2.*upgrade", said, re.IGNORECASE), said
+        assert new.tunnels()["state"] == "off"
+        await_direct(ring)
+
+
+# ── a ring with tunnels loses a range and its hosts ──────────────────────────────────────────────
+
+
+@pytest.fixture(scope="module")
+def shrinking(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sequence[TunnelHost]]:
+    """Each test takes the tunnel from another host. The first host keeps its own."""
+    with tunnel_lab(tmp_path_factory.mktemp("shrinking"), 5) as lab:
+        found_ring(lab.hosts, "--tunnels")
+        await_tunnels(lab.hosts)
+        yield lab.hosts
+
+
+@pytest.mark.feature("retiring")
+def test_the_address_leaves_a_draining_range_and_is_leased_as_long_as_it_is_used(
+    shrinking: Sequence[TunnelHost],
+) -> None:
+    first, new_range = shrinking[0], "10.48.0.0/16"
+    hosts = [host for host in shrinking if host.daemon and leased(host)]
+
+    def change_range(*words: str) -> None:
+        run(*RINGIPAM, "range", *words, "--socket", str(first.socket))
+
+    def has_moved(host: TunnelHost) -> bool:
+        # In this order, an address that is released too early is on the interface after its lease has ended.
+        before, shown, after = leased(host), host.run(f"ip -4 -o address show {INTERFACE}"), leased(host)
+        used = re.findall(r"inet ([\d.]+)/", shown)
+        assert {*used} <= {*before, *after}
+        return len(after) == 2 and len(used) == 1 and ip_address(used[0]) in ip_network(new_range)
+
+    change_range("add", new_range, "--yes")
+    change_range("drain", RANGES[0])
+
+    until("all addresses have moved", lambda: all([*map(has_moved, hosts)]), WAIT_S)
+    for host in hosts[1:]:
+        await_answer(first.namespace, *host.tunnels()["addresses"])
+    change_range("retire", RANGES[0])
+
+
+def test_leave_removes_the_tunnel_and_the_key(shrinking: Sequence[TunnelHost]) -> None:
+    first, host = shrinking[0], shrinking[1]
+    key = host.key()
+    assert key in first.peer_keys()
+
+    host.cli("leave", "--yes")
+
+    await_no_trace(host)
+    host.stop()
+    until("its key is deleted", lambda: key not in first.peer_keys(), WAIT_S)
+
+
+@pytest.mark.parametrize("number", [2, 4], ids=["with its interface", "after wireguard-go has ended"])
+def test_a_host_with_routes_off_takes_no_part(shrinking: Sequence[TunnelHost], number: int) -> None:
+    first, host = shrinking[0], shrinking[number]
+    key = host.key()
+    host.stop()
+    if number == 4:
+        host.run(f"ip link delete {INTERFACE}")
+
+    host.launch("--routes", "off", first.endpoint)
+
+    await_no_trace(host)
+    until("its key is deleted", lambda: key not in first.peer_keys(), WAIT_S)
+    assert "takes no part" in host.cli("tunnels")
+    assert "takes no part" in first.cli("tunnels")
+    assert "tunnel" not in first.warnings() + host.warnings()
+
+
+def test_routes_remove_leaves_no_interface_rule_or_process(shrinking: Sequence[TunnelHost]) -> None:
+    host = shrinking[3]
+    host.stop()
+    assert traces(host)
+
+    run(*host.inside, *RINGIPAM, "routes", "--remove", "--socket", str(host.socket))
+
+    await_no_trace(host)
+    assert "ringipam" not in (host.run("iptables-save") + host.run("nft list ruleset")).lower()
