@@ -1,0 +1,178 @@
+"""Creating and removing networks, and what `apply` may do to them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from support.holders import leased
+from support.nexthops import ask
+
+from ringipam.api.cluster import Apply, Prime, ShowPlan
+from ringipam.api.host import LookAround
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
+from ringipam.api.views import ShowStatus
+from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestError, RingIpamError
+from ringipam.features.networks.requests import CreateNetwork, DeleteNetwork, ShowNetworks
+from ringipam.model.address import Cidr, enclosing, parse_cidr
+from ringipam.model.lease import ROLE, VIA, gateway_id
+from ringipam.model.networks import TAG
+from ringipam.model.plan import POOLS_MAX, Plan, Pool, read_plan
+from sim.world.cluster import World
+from sim.world.releases import ARCHIVES, released
+
+RANGE = "10.32.0.0/16"
+
+
+def ring(seed: int = 1, *, older: str = "", checked: bool = True) -> World:
+    """Three hosts that filter. The host `older` runs release 0.4."""
+    core = released(ARCHIVES["0.4"]) if older else None
+    world = World(seed, address_range=RANGE, released=core, start=False, checked=checked)
+    for name, host in world.hosts.items():
+        host.core = core if name == older else None
+        host.settings = replace(host.settings, tags=() if name == older else (TAG,))
+        host.start()
+    ask(world, "h1", Prime(10_000))
+    world.run_for(5_000)
+    return world
+
+
+def create(world: World, name: str, **options) -> Cidr:
+    answer = ask(world, "h1", CreateNetwork(name, **options))
+    assert not isinstance(answer, RingIpamError), answer
+    return parse_cidr(answer["network"]["subnets"][0])
+
+
+def plan(world: World, host: str = "h1") -> dict:
+    world.run_for(3_000)
+    return ask(world, host, ShowPlan())["plan"]
+
+
+def test_a_network_is_a_tagged_pool_and_a_table_and_can_be_created_again() -> None:
+    world = ring()
+    subnet = create(world, "red")
+
+    assert subnet.prefix_len == 20
+    assert plan(world, "h3") == {
+        "pool": {"red": {"cidr": str(subnet), "hosts": [TAG]}},
+        "network": {"red": {"subnets": [str(subnet)]}},
+    }
+    assert not ask(world, "h2", CreateNetwork("red"))["changed"]
+    assert isinstance(ask(world, "h2", CreateNetwork("red", size=24)), InUseError)
+    assert leased(ask(world, "h3", Allocate("db", None, 5_000, pool="red"))).at in subnet.range
+
+
+@pytest.mark.parametrize("block", [None, 28, 22])
+def test_a_subnet_with_a_lease_or_in_a_block_is_skipped(block: int | None) -> None:
+    first, world = create(ring(), "red", size=26), ring()
+    taken = enclosing(first.start, min(block or 26, 26))
+    if block is None:
+        leased(ask(world, "h3", ClaimAddress("c1", first.start + 9, 16, 5_000)))
+    else:
+        assert leased(ask(world, "h3", AllocateBlock("b", block, taken, 10_000))).at != first.start or block > 26
+
+    assert "is not empty" in ask(world, "h1", CreateNetwork("red", subnet=first)).message
+    assert plan(world) == {}
+    assert not create(world, "red", size=26).range.intersect(taken.range)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_hosts_that_create_at_once_agree_on_one_name_and_keep_two_names_apart(seed: int) -> None:
+    world = ring(seed)
+    # There are four subnets for three names, so two names often start at the same one.
+    names = {"h1": "red", "h2": "red", "h3": f"blue{seed}"}
+    requests = [world.ask(host, CreateNetwork(name, size=18)) for host, name in names.items()]
+    requests.append(world.ask("h2", CreateNetwork(f"green{seed}", size=18)))
+    assert world.run_until(lambda: not any(request.open for request in requests), 30_000)
+
+    subnets = [request.answer["network"]["subnets"][0] for request in requests]
+    assert subnets[0] == subnets[1]
+    assert len(set(subnets)) == 3
+    shown = plan(world, "h3")
+    assert {pool["cidr"] for pool in shown["pool"].values()} == set(subnets)
+    assert not ask(world, "h3", ShowStatus())["warnings"]
+
+
+def test_a_silent_host_is_named_and_a_subnet_goes_on_without_it() -> None:
+    world = ring()
+    world.crash("h3")
+
+    refusal = ask(world, "h1", CreateNetwork("red"))
+    assert isinstance(refusal, NotReadyError)
+    assert "no answer from h3" in refusal.message
+    assert plan(world) == {}
+
+    subnet = parse_cidr(refusal.message.rpartition("--subnet ")[2])
+    assert "h3" in ask(world, "h1", CreateNetwork("red", subnet=subnet))["warnings"][0]
+
+
+def test_a_host_of_release_0_4_is_left_out_and_its_apply_opens_nothing() -> None:
+    world = ring(older="h3")
+    assert "an earlier release runs on h3" in ask(world, "h1", CreateNetwork("red")).message
+    create(world, "red", subnet=parse_cidr("10.32.240.0/20"))
+    before = plan(world)
+
+    assert [one["host"] for one in ask(world, "h1", ShowNetworks())["left_out"]] == ["h3"]
+    assert "h3 cannot keep networks apart" in " ".join(ask(world, "h2", ShowStatus())["warnings"])
+    assert isinstance(ask(world, "h3", Allocate("db", None, 2_000, pool="red")), RingIpamError)
+
+    assert ask(world, "h3", Apply(Plan()))["changes"]
+    world.run_for(3_000)
+    assert plan(world) == before
+
+
+def written(**changes) -> dict:
+    pools = {"red": {"cidr": "10.32.16.0/20", "hosts": [TAG]}}
+    return {"pool": pools, "network": {"red": {"subnets": ["10.32.16.0/20"]}}} | changes
+
+
+@pytest.mark.parametrize(
+    ("changes", "why"),
+    [
+        ({"pool": {}}, "needs a pool"),
+        ({"pool": {"red": {"cidr": "10.32.16.0/20"}}}, "needs hosts"),
+        ({"pool": {"red": {"cidr": "10.32.16.0/20", "hosts": [TAG, "h3"]}}}, "needs hosts"),
+        ({"pool": {"red": {"cidr": "10.32.16.0/20", "hosts": [TAG], "announce": ["arp"]}}}, "has announce"),
+        ({"network": {"red": {"subnets": []}}}, "1 to 16 subnets"),
+        ({"network": {"red": {"subnet": ["10.32.16.0/20"]}}}, "subnets"),
+    ],
+)
+def test_a_written_network_needs_pools_for_hosts_that_filter(changes: dict, why: str) -> None:
+    with pytest.raises(RequestError, match=why):
+        read_plan(written(**changes))
+
+
+def test_apply_may_grow_a_network_but_neither_shrink_nor_remove_it() -> None:
+    def sized(cidr: str) -> Apply:
+        return Apply(
+            read_plan({"pool": {"red": {"cidr": cidr, "hosts": [TAG]}}, "network": {"red": {"subnets": [cidr]}}})
+        )
+
+    world = ring()
+    assert ask(world, "h1", sized("10.32.16.0/20"))["changes"]
+
+    for verb in sized("10.32.16.0/21"), Apply(Plan()), Apply(read_plan(written(network={}))):
+        assert "open it to all containers" in ask(world, "h1", verb).message
+    assert ask(world, "h1", sized("10.32.0.0/19"))["changes"]
+
+
+def test_one_network_more_than_the_plan_has_pools_is_refused_at_once() -> None:
+    world = ring()
+    pools = {f"p{number}": Pool(f"10.32.{number}.0/30") for number in range(POOLS_MAX)}
+    assert ask(world, "h1", Apply(Plan(pools)))["changes"]
+    began_ms = world.elapsed_ms
+
+    assert isinstance(ask(world, "h1", CreateNetwork("red", size=28)), NoSpaceError)
+    assert world.elapsed_ms < began_ms + 100
+
+
+def test_after_a_removal_hosts_release_their_gateways_of_cni() -> None:
+    world = ring(checked=False)  # the checkers know only the releases of users
+    subnet = create(world, "red")
+    leased(ask(world, "h2", Allocate(gateway_id(subnet), subnet, 5_000, "static", {VIA: "cni", ROLE: "gateway"})))
+    ask(world, "h2", LookAround((), (), {}, {}))
+
+    assert ask(world, "h1", DeleteNetwork("red"))["changed"]
+
+    assert plan(world, "h2") == {}
+    assert not world.hosts["h2"].disk.durable.leases
