@@ -71,6 +71,12 @@ class MapDict(TypedDict):
     copied: list[CopyDict]
     missing: list[str]
     """Hosts whose leases are missing, as neither they nor a copy could be asked."""
+    containers: int
+    """The containers with a lease in the block, on the hosts that have counted."""
+    in_blocks: int
+    """How many of the leased addresses are those of blocks, on the same hosts."""
+    uncounted: list[str]
+    """Hosts of release 0.4, whose leases are only in `cells`."""
 
 
 class ChangeDict(TypedDict):
@@ -281,6 +287,10 @@ class HostShareDict(TypedDict):
     resting: int
     spare: int
     free: int
+    containers: int | None
+    """null if the host has never answered, or runs release 0.4."""
+    in_blocks: int | None
+    """How many of `leased` are the addresses of blocks."""
 
 
 class HostDict(TypedDict):
@@ -305,6 +315,14 @@ class HostDict(TypedDict):
     """Of the counts in `ranges`; null if that is not known."""
 
 
+class NetworkUseDict(TypedDict):
+    """What the hosts have in a network, by their last answers."""
+
+    name: str
+    containers: int
+    blocks: int
+
+
 class HostsDict(TypedDict):
     host: str
     """The host that answers."""
@@ -313,6 +331,7 @@ class HostsDict(TypedDict):
     """Differs from the last answer if leases or owners have changed."""
     refresh_s: float
     """The other hosts are asked this often at most."""
+    networks: list[NetworkUseDict]
 
 
 class ObstaclesDict(TypedDict):

@@ -103,11 +103,17 @@ if "page" in FEATURES:
     sources = st.builds(page.Source, peer_ids, counts, counts)
     cells = st.builds(page.Cell, st.integers(0, 1023), *[widths] * 5)
     shares = some(st.builds(page.Share, blocks, *[widths] * 4))
+    uses = st.builds(page.Use, counts, widths)
+    census = st.none() | st.builds(page.Census, some(uses), some(st.builds(page.InNetwork, widths, counts, counts)))
     BODIES |= {
         **{kind: st.builds(kind, counts) for kind in (page.GlanceQuery, page.Knock, page.Knocked)},
-        page.Glance: st.builds(page.Glance, counts, words, counts, shares, counts, counts, counts, some(peer_ids)),
+        page.Glance: st.builds(
+            page.Glance, counts, words, counts, shares, counts, counts, counts, some(peer_ids), census
+        ),
         page.TallyQuery: st.builds(page.TallyQuery, counts, some(peer_ids), blocks),
-        page.Tallies: st.builds(page.Tallies, counts, some(st.builds(page.Tally, sources, some(cells)))),
+        page.Tallies: st.builds(
+            page.Tallies, counts, some(st.builds(page.Tally, sources, some(cells), st.none() | uses))
+        ),
         page.HitsQuery: st.builds(page.HitsQuery, counts, some(peer_ids), words),
         page.AllHits: st.builds(page.AllHits, counts, some(st.builds(page.Hits, sources, counts, some(leases())))),
     }

@@ -51,7 +51,11 @@ migration also changes stored data, `upgrade` in sim/faults/processes.py must ch
 FORMER_NAMES = {"boot_id": "machine"}
 """What fields were called in release 0.2."""
 
-ADDED_FIELDS: dict[str, dict[str, Any]] = {"ChangesReport": {"unheard": []}}
+ADDED_FIELDS: dict[str, dict[str, Any]] = {
+    "ChangesReport": {"unheard": []},
+    "HostsReport": {"networks": []},
+    "MapReport": {"containers": 0, "in_blocks": 0, "uncounted": []},
+}
 """Fields without a default that earlier releases lack, by class, and the values that stand in for them."""
 
 FORMER_MODULES = {"core.wire.codec": "codec", "model.plan": "plan", "node.store.schema": "store.schema"}

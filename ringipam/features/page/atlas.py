@@ -9,6 +9,7 @@ from itertools import chain
 
 from ringipam.core.part import Messages, Verbs
 from ringipam.core.ring.intervals import Intervals
+from ringipam.features.page.census import use_of
 from ringipam.features.page.messages import Cell, Tallies, Tally, TallyQuery
 from ringipam.features.page.requests import CELL_BITS, CellReport, MapOwnerReport, MapReport, ShowMap
 from ringipam.features.page.survey import Book, Origins, Survey
@@ -65,12 +66,13 @@ class Atlas(Survey[Tally]):
 
     def _tallies(self, view: Cidr, absent: Sequence[str]) -> Iterator[Tally]:
         grid = Grid(view)
-        for source, book in self.books(absent):
+        for source, leases in self.books(absent):
+            book = list(leases)
             leased, spare = _leased_and_spare(grid, book)
             resting, doubt, strangers = self._not_issued(grid) if source.peer == self.me else (Counter[int](),) * 3
             used = sorted({*leased, *spare, *resting, *doubt, *strangers})
             cells = (Cell(at, leased[at], spare[at], resting[at], doubt[at], strangers[at]) for at in used)
-            yield Tally(source, tuple(cells))
+            yield Tally(source, tuple(cells), use_of(grid.span, book))
 
     def _not_issued(self, grid: Grid) -> tuple[Counter[int], Counter[int], Counter[int]]:
         """The addresses that rest here, are in doubt, and are used by strangers."""
@@ -101,7 +103,17 @@ class Atlas(Survey[Tally]):
                 # Several hosts may know of the same ones.
                 cell.doubt, cell.strangers = max(cell.doubt, one.doubt), max(cell.strangers, one.strangers)
         owners = [MapOwnerReport(self.members.title(peer), peer, counts.total()) for peer, counts in owned.items()]
-        return MapReport(str(view), view.bits - grid.shift, owners, cells, *origins)
+        uses = [tally.use for tally in tallies if tally.use is not None]
+        return MapReport(
+            str(view),
+            view.bits - grid.shift,
+            owners,
+            cells,
+            *origins,
+            containers=sum(use.containers for use in uses),
+            in_blocks=min(view.size, sum(use.in_blocks for use in uses)),
+            uncounted=[self.members.title(tally.source.peer) for tally in tallies if tally.use is None and tally.cells],
+        )
 
     def _owned(self, grid: Grid) -> dict[str, Counter[int]]:
         spans: dict[str, list[tuple[int, int]]] = {}

@@ -20,8 +20,17 @@ from ringipam.core.plan.usage import oldest_s
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.limits import COUNT_MAX
 from ringipam.core.wire.members import AreaUsage, Health, Member, Standing
-from ringipam.features.page.messages import Glance, GlanceQuery, Knock, Knocked, Share
-from ringipam.features.page.requests import HostReport, HostShareReport, HostsReport, HostState, NameRelease, ShowHosts
+from ringipam.features.page.census import OwnCensus
+from ringipam.features.page.messages import Glance, GlanceQuery, Knock, Knocked, Share, Use
+from ringipam.features.page.requests import (
+    HostReport,
+    HostShareReport,
+    HostsReport,
+    HostState,
+    NameRelease,
+    NetworkUseReport,
+    ShowHosts,
+)
 from ringipam.features.page.survey import understands
 from ringipam.model.address import Cidr
 from ringipam.model.lease import SPARE
@@ -57,6 +66,7 @@ class Glances(Part):
         """The members that did not answer this host's last question or knock."""
         self._spare: Counter[Cidr | None] = Counter()
         self._spare_ms = 0
+        self._census = OwnCensus(self)
 
     def messages(self) -> Messages:
         return {GlanceQuery: self._asked, Glance: self._told, Knock: self._knocked_at, Knocked: self._knocks.answered}
@@ -104,6 +114,7 @@ class Glances(Part):
             len(self._peer.replication.replica_hosts),
             min(self.settings.copies, len(self.members.others())),
             tuple(peer for peer in linked if peer not in self._silent and self.members.reachable(peer)),
+            self._census(),
         )
 
     def _spares(self) -> Counter[Cidr | None]:
@@ -172,10 +183,22 @@ class Glances(Part):
                 counted = [area[peer] for area in areas if peer in area]
                 shares = self._shares([one.usage for one in counted], Counter())
                 age_s = oldest_s([one.age_s for one in counted])
-            ranges = [_share(one, owners[one.range].get(peer, 0)) for one in shares if one.range in owners]
+            uses = _uses(self._known[peer][0]) if peer in self._known else {}
+            shares = tuple(share for share in shares if share.range in owners)
+            ranges = [_share(share, owners[share.range].get(peer, 0), uses.get(share.range)) for share in shares]
             hosts.append(self._host(member, self._state(member, peer in heard), ranges, age_s, index))
         changes = self.possession.ring_changes + sum(glance.commit for glance, _ in self._known.values())
-        return HostsReport(self.settings.name, hosts, changes, self._refresh_ms / 1000)
+        return HostsReport(self.settings.name, hosts, changes, self._refresh_ms / 1000, self._networks())
+
+    def _networks(self) -> list[NetworkUseReport]:
+        networks = self._census.networks
+        reports = {name: NetworkUseReport(name, 0, 0) for name in networks.subnets}
+        for glance, _ in self._known.values():
+            for counted in glance.census.networks if glance.census else ():
+                if name := networks.of(counted.start):
+                    reports[name].containers += counted.containers
+                    reports[name].blocks += counted.blocks
+        return list(reports.values())
 
     def _state(self, member: Member, is_heard: bool) -> HostState:
         if member.health is Health.DEAD:
@@ -206,7 +229,13 @@ class Glances(Part):
         )
 
 
-def _share(share: Share, owned: int) -> HostShareReport:
+def _uses(glance: Glance) -> dict[Cidr, Use]:
+    uses = glance.census.ranges if glance.census else ()
+    return {share.range: use for share, use in zip(glance.shares, uses, strict=False)}
+
+
+def _share(share: Share, owned: int, use: Use | None) -> HostShareReport:
     """The host may have granted addresses since it counted."""
     leased, spare, resting, free = cut_down(owned, share.leased, share.spare, share.resting, share.free)
-    return HostShareReport(str(share.range), owned, leased, resting, spare, free)
+    containers, in_blocks = (use.containers, min(leased, use.in_blocks)) if use else (None, None)
+    return HostShareReport(str(share.range), owned, leased, resting, spare, free, containers, in_blocks)

@@ -3,10 +3,11 @@
 from typing import Annotated, NamedTuple
 
 from ringipam.core.wire import limits
-from ringipam.core.wire.fields import Block, Body, Check, Count, PeerId, PeerIds, Wide, Word, message
+from ringipam.core.wire.fields import Added, Block, Body, Check, Count, PeerId, PeerIds, Wide, Word, message
 from ringipam.core.wire.leases import PossibleLease
 from ringipam.features.page.requests import CELLS_MAX, HITS_MAX
 from ringipam.model.lease import ID_LENGTH_MAX
+from ringipam.model.plan import POOLS_MAX
 
 PROTOCOL = 3
 BOOKS_MAX = 9
@@ -19,6 +20,26 @@ class Share(NamedTuple):
     resting: Wide
     spare: Wide
     free: Wide
+
+
+class Use(NamedTuple):
+    containers: Count
+    in_blocks: Wide
+    """The addresses of leased blocks."""
+
+
+class InNetwork(NamedTuple):
+    start: Wide
+    """Of the network's first subnet."""
+    containers: Count
+    blocks: Count
+
+
+class Census(NamedTuple):
+    ranges: Annotated[tuple[Use, ...], limits.RANGES_MAX]
+    """In the order of `Glance.shares`."""
+    networks: Annotated[tuple[InNetwork, ...], POOLS_MAX]
+    """Without the empty ones."""
 
 
 @message(62)
@@ -39,6 +60,8 @@ class Glance(Body):
     copies: Count
     copies_wanted: Count
     hears: PeerIds
+    census: Added[Census | None] = None
+    """Release 0.4 does not send it."""
 
 
 @message(64)
@@ -74,6 +97,8 @@ class Tally(NamedTuple):
     source: Source
     cells: Annotated[tuple[Cell, ...], CELLS_MAX]
     """Without the empty ones."""
+    use: Added[Use | None] = None
+    """Release 0.4 does not send it."""
 
 
 @message(66)

@@ -29,6 +29,8 @@ class HostShareReport(Report):
     resting: int
     spare: int
     free: int
+    containers: Annotated[int | None, about("null if the host has never answered, or runs release 0.4.")] = None
+    in_blocks: Annotated[int | None, about("How many of `leased` are the addresses of blocks.")] = None
 
 
 class HostReport(Report):
@@ -46,11 +48,20 @@ class HostReport(Report):
     ranges_age_s: Annotated[int | None, about("Of the counts in `ranges`; null if that is not known.")]
 
 
+class NetworkUseReport(Report):
+    """What the hosts have in a network, by their last answers."""
+
+    name: str
+    containers: int
+    blocks: int
+
+
 class HostsReport(Report):
     host: Annotated[str, about("The host that answers.")]
     hosts: list[HostReport]
     changes: Annotated[int, about("Differs from the last answer if leases or owners have changed.")]
     refresh_s: Annotated[float, about("The other hosts are asked this often at most.")]
+    networks: list[NetworkUseReport]
 
 
 @served("GET /v1/hosts", "hosts", "read")
@@ -82,6 +93,9 @@ class MapReport(Report):
     cells: Annotated[list[CellReport], about("At most 1,024, in the order of their addresses.")]
     copied: list[CopyReport]
     missing: Missing
+    containers: Annotated[int, about("The containers with a lease in the block, on the hosts that have counted.")]
+    in_blocks: Annotated[int, about("How many of the leased addresses are those of blocks, on the same hosts.")]
+    uncounted: Annotated[list[str], about("Hosts of release 0.4, whose leases are only in `cells`.")]
 
 
 @served("GET /v1/map", "address_map", "read")

@@ -41,7 +41,21 @@ export function waiting(subject, failure) {
   ];
 }
 
-export function blockDetails(view, layout, answer, areas, away) {
+const networkFact = (network) => ["Network", network && jump("networks", quoted(network.name))];
+
+/** A block is leased as a whole, so the leased addresses say little about the number of containers. */
+function uses({ containers, in_blocks: inBlocks, uncounted }) {
+  return h(
+    "p",
+    null,
+    h("b", null, count(containers, "container")),
+    uncounted.length > 0 && `, without those of ${listed(uncounted)}`,
+    ".",
+    inBlocks > 0 && ` ${count(inBlocks, "address is", "addresses are")} in blocks.`,
+  );
+}
+
+export function blockDetails(view, layout, answer, areas, away, network) {
   const { block } = view;
   const leased = sum(answer.cells, (cell) => cell.leased);
   const overlaps = (other) => block.contains(other) || other.contains(block);
@@ -55,6 +69,7 @@ export function blockDetails(view, layout, answer, areas, away) {
   ];
   return [
     h("h3", null, `${block}`),
+    leased > 0 && uses(answer),
     h(
       "p",
       null,
@@ -69,6 +84,7 @@ export function blockDetails(view, layout, answer, areas, away) {
           owner,
         ) || "nobody",
       ],
+      networkFact(network),
       ["Pools", lines(pools, (area) => linkTo(area.cidr, area.pool))],
       ["One cell", !layout.hasRows && count(layout.cellSize, "address", "addresses")],
     ]),
@@ -100,7 +116,7 @@ function leaseDetails(lease) {
 }
 
 /** `why` and `history` are the answers about the address. `history` may still be missing. */
-export function addressDetails(address, why, history, conflicts) {
+export function addressDetails(address, why, history, conflicts, network) {
   const covers = ({ first, last }) => {
     const [from, to] = [first, last].map(Block.parse);
     return from.bits === address.bits && from.start <= address.start && address.start <= to.start;
@@ -133,6 +149,7 @@ export function addressDetails(address, why, history, conflicts) {
     facts([
       ["Name", why.name],
       ["Range", why.range_state && `${why.range} is ${why.range_state}`],
+      networkFact(network),
       ["Pool", why.pool && [why.pool, poolNote && soft(": ", quoted(poolNote))]],
       ...Object.entries(why.descriptions).map(([subject, note]) => [
         `Note of ${subject.split(" ")[0]}`,

@@ -15,7 +15,7 @@ const LINKS = {
   unheard: "not at all",
   unknown: "not known on this side",
 };
-const NO_SHARE = { owned: 0, leased: 0, resting: 0, spare: 0, free: 0 };
+const NO_SHARE = { owned: 0, leased: 0, resting: 0, spare: 0, free: 0, containers: null };
 
 export const isAway = (host) => host.state === "silent" || host.state === "down";
 export const byName = (hosts) => hosts.toSorted((one, other) => naturally(one.host, other.host));
@@ -36,12 +36,26 @@ function copiesOf({ copies, copies_wanted: wanted }) {
   return copies < wanted ? bad(`only ${copies} of ${wanted}`) : `${copies} of ${wanted}`;
 }
 
-export function hostTable({ host: me, hosts, refresh_s: refreshS }, view) {
+/** The tunnel from this host to another. A problem begins with what is wrong, and may go on with advice. */
+function tunnelOf(host, me, tunnels) {
+  const tunnel = host.host === me ? tunnels : tunnels.hosts.find((one) => one.host === host.host);
+  if (tunnel?.problem) {
+    const word = tunnel.problem.startsWith("no handshake") ? "no handshake" : "no tunnel";
+    return h("div", { class: "tunnel note bad", title: tunnel.problem }, word);
+  }
+  if (!tunnel || host.host === me) return null;
+  const title = tunnel.handshake_s !== null && `handshake ${duration(tunnel.handshake_s)} ago`;
+  return h("div", { class: "tunnel note soft", title }, "tunnel up");
+}
+
+/** `tunnels` is the answer of /v1/tunnels, if there is one. */
+export function hostTable({ host: me, hosts, refresh_s: refreshS }, view, tunnels) {
+  const hasTunnels = tunnels?.state === "on";
   const shareOf = (host) => host.ranges.find((share) => share.range === view.range?.cidr) ?? NO_SHARE;
   const largest = Math.max(1, ...hosts.map((host) => shareOf(host).owned));
   const sorted = byName(hosts).sort((one, other) => (hosts.length > ROWS_IN_SIGHT ? isAway(other) - isAway(one) : 0));
   const row = (host) => {
-    const { owned, leased, resting, spare, free } = shareOf(host);
+    const { owned, leased, resting, spare, free, containers } = shareOf(host);
     const [away, isLit] = [isAway(host), view.host === host.host];
     const parts = [
       [away ? "faded" : "leased", leased],
@@ -59,11 +73,12 @@ export function hostTable({ host: me, hosts, refresh_s: refreshS }, view) {
         { href: hashWith({ host: isLit ? null : host.host }), "aria-current": isLit && "true", "data-jump": "map" },
         host.host,
       ),
-      [stateOf(host), host.host === me && soft(", here")],
+      [stateOf(host), host.host === me && soft(", here"), hasTunnels && tunnelOf(host, me, tunnels)],
       [
         h("span", { role: "img", "aria-label": amounts, title: amounts }, bar(parts, owned / largest)),
         isOld(host.ranges_age_s, refreshS) && h("div", { class: "soft note" }, countedWhen(host.ranges_age_s)),
       ],
+      containers === null ? soft("–") : number(containers),
       number(leased),
       number(free),
       host.full_in_hours === null || away ? soft("–") : duration(3600 * host.full_in_hours),
@@ -75,7 +90,8 @@ export function hostTable({ host: me, hosts, refresh_s: refreshS }, view) {
     ["Host", "name"],
     ["State", "tight"],
     ["Its addresses", "wide"],
-    ["Leased", "number"],
+    ["Containers", "number"],
+    ["Leased", "number extra"],
     ["Free", "number extra"],
     ["Full in", "number extra"],
     ["Copies", "number extra"],

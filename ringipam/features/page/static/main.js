@@ -12,6 +12,7 @@ import { announce, byId, h, show, sign } from "./dom.js";
 import { eventsQuery, noteHosts, noteLog } from "./events.js";
 import { byName, hostTable, isAway, linkMatrix } from "./hosts.js";
 import { mapPath, showMap } from "./map.js";
+import { followNetworks, knownNetworks, networkOf, networkSources, onNetworkChange, showNetworks } from "./networks.js";
 import { tintOf } from "./paint.js";
 import { groupTable, machineTable, poolTable } from "./plan.js";
 import { searchNamesIn } from "./search.js";
@@ -32,12 +33,14 @@ const usage = new Source(redraw, { pauseMs: USAGE_MS, pauseMsMax: USAGE_MS, ageM
 const conflicts = new Source(redraw);
 const plan = new Source(redraw, RARELY);
 const groups = new Source(redraw, { ageMs: 5_000 });
+const tunnels = new Source(redraw, { ageMs: 10_000 });
 const machines = new Source(showMachines, RARELY);
 const log = new Source(({ answer }) => answer && (noteLog(answer) || log.outdate(true)), {
   pauseMs: 3_000,
   ageMs: 5_000,
 });
-const sources = [map, why, history, status, usage, conflicts, plan, groups, machines, log];
+const fixedSources = [map, why, history, status, usage, conflicts, plan, groups, tunnels, machines, log];
+const sources = () => [...fixedSources, ...networkSources()];
 
 /** The latest answer of /v1/hosts, and when it came. */
 let hosts = null;
@@ -81,7 +84,7 @@ async function poll() {
 function take(answer) {
   const states = (one) => one.hosts.map((host) => host.peer + host.state).join();
   const isUrgent = !hosts || Boolean(outage) || states(hosts) !== states(answer);
-  if (isUrgent || hosts.changes !== answer.changes) for (const source of sources) source.outdate(isUrgent);
+  if (isUrgent || hosts.changes !== answer.changes) for (const source of sources()) source.outdate(isUrgent);
   if (hosts) noteHosts(hosts, answer);
   for (const host of byName(answer.hosts)) tintOf(host.peer); // so that every tab has the same tints
   [hosts, answeredAt] = [answer, new Date()];
@@ -100,6 +103,8 @@ function follow() {
   conflicts.follow("v1/conflicts");
   plan.follow("v1/plan");
   groups.follow(hasGroups() && "v1/groups");
+  tunnels.follow(tunnels.failure?.status !== 404 && "v1/tunnels");
+  followNetworks(hosts);
   machines.follow(byId("machines").open && "v1/machines");
   log.follow("v1/events", eventsQuery());
 }
@@ -141,9 +146,10 @@ function showCluster() {
   show(byId("answers"), cards);
   show(byId("tasks"), taskList(tasks));
   show(byId("details"), showAtlas(view, known));
-  show(byId("hosts"), hostTable(hosts, view));
+  show(byId("hosts"), hostTable(hosts, view, tunnels.answer));
+  showNetworks(hosts);
   show(byId("links"), linkMatrix(hosts));
-  show(byId("pools"), known.areas?.length > 0 && poolTable(usage, plan.answer?.plan ?? {}));
+  show(byId("pools"), known.areas?.length > 0 && poolTable(usage, plan.answer?.plan ?? {}, knownNetworks()));
   show(byId("groups"), known.groups.length > 0 && groupTable(groups.answer));
 }
 
@@ -153,11 +159,12 @@ function showAtlas(view, known) {
   const layout = showMap(view, rangesOf(), map.answer, away, isDark());
   const { address, block } = view;
   if (!block) return h("p", null, "This host knows no range yet.");
+  const network = networkOf(address ?? block);
   if (!address)
-    return layout ? blockDetails(view, layout, map.answer, known.areas ?? [], away) : waiting(block, map.failure);
+    return layout ? blockDetails(view, layout, map.answer, known.areas ?? [], away, network) : waiting(block, map.failure);
   const about = ({ answer }) => (answer && `${Block.parse(answer.address)}` === `${address}` ? answer : null);
   if (!about(why)) return waiting(address, why.failure);
-  return addressDetails(address, why.answer, about(history)?.history ?? [], known.conflicts);
+  return addressDetails(address, why.answer, about(history)?.history ?? [], known.conflicts, network);
 }
 
 function showMachines() {
@@ -171,7 +178,7 @@ function admit({ needs_token: needsToken, signed_in: isSignedIn }, note = "") {
   const appears = byId("sign-in").hidden && !isAdmitted;
   byId("sign-in").hidden = isAdmitted;
   byId("sign-out").hidden = !isSignedIn;
-  if (isAdmitted) for (const source of sources) source.outdate(true);
+  if (isAdmitted) for (const source of sources()) source.outdate(true);
   if (!appears) return;
   show(byId("sign-in-note"), note);
   byId("token").focus();
@@ -241,6 +248,10 @@ byId("machines").addEventListener("toggle", () => {
 });
 addEventListener("hashchange", () => {
   follow();
+  redraw();
+});
+onNetworkChange(() => {
+  if (mayAsk()) followNetworks(hosts);
   redraw();
 });
 addEventListener("resize", redraw);

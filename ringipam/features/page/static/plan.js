@@ -37,11 +37,13 @@ const addressLinks = (addresses) => joined(addresses.map((one) => linkTo(one.spl
 const leftOut = (rows, advice) =>
   rows.length > ROWS_MAX && h("p", { class: "soft" }, `${ROWS_MAX} of ${number(rows.length)} are shown. ${advice}`);
 
-export function poolTable({ answer: { usage: areas }, answeredAt }, plan) {
+export function poolTable({ answer: { usage: areas }, answeredAt }, plan, networks) {
+  const networkOf = new Map(networks.flatMap(({ name, pools }) => pools.map((pool) => [pool, name])));
   const hasPools = areas.some((area) => area.pool);
   const row = (area) => {
     const pool = plan.pool?.[area.pool];
     const [tenant] = Object.entries(plan.tenant ?? {}).find(([, { pools }]) => pools.includes(area.pool)) ?? [];
+    const network = networkOf.get(area.pool);
     const forecast = area.full_in_hours === null ? soft("–") : duration(3600 * area.full_in_hours);
     return [
       `${area.pool} ${area.cidr}`,
@@ -49,11 +51,12 @@ export function poolTable({ answer: { usage: areas }, answeredAt }, plan) {
         area.pool ? linkTo(area.cidr, area.pool) : soft(linkTo(area.cidr)),
         note(pool?.description),
         tenant && note(`of the tenant ${tenant}`),
+        network && note(`of the network ${network}`),
       ],
       [
         area.pool ? area.cidr : soft(hasPools ? "in no pool" : "the whole range"),
         area.state && note(`the range is ${area.state}`),
-        pool?.hosts?.length > 0 && note(`only on ${listed(pool.hosts)}`),
+        !network && pool?.hosts?.length > 0 && note(`only on ${listed(pool.hosts)}`),
       ],
       [
         bar([

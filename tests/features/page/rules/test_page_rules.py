@@ -12,6 +12,8 @@ from ringipam.errors import RequestError
 from ringipam.features.page.glances import REFRESH_MS
 from ringipam.features.page.requests import Find, ShowHosts, ShowMap
 from ringipam.model.address import parse_cidr
+from sim.world.cluster import World
+from sim.world.releases import ARCHIVES, released
 
 RANGE = "10.0.0.0/16"
 
@@ -63,6 +65,40 @@ def test_the_map_counts_containers_blocks_users_and_rests_of_all_hosts():
     assert total(shown(world, f"{block.address}/28".replace(".0/", ".16/")), "leased") == 16
 
 
+def test_containers_are_counted_apart_from_blocks_gateways_and_users():
+    world = busy()
+    before = shown(world)["containers"]
+    block = leased(answer(world, "h2", AllocateBlock("net", 24, None, 5_000)))
+    leased(answer(world, "h2", Allocate("inside", block.block, 5_000)))
+    for holder in "user:ada", "gateway:tunnel", f"gateway:{RANGE}":
+        leased(answer(world, "h2", Allocate(holder, None, 5_000)))
+
+    found, share = shown(world), hosts(world)["h2"]["ranges"][0]
+
+    assert (found["containers"], found["in_blocks"], found["uncounted"]) == (before + 1, 256, [])
+    assert (share["containers"], share["in_blocks"]) == (7 + 1, 256)
+    assert shown(world, f"{block.address}/28")["in_blocks"] == 16
+
+
+def test_a_host_of_release_0_4_counts_no_containers_and_is_named():
+    core = released(ARCHIVES["0.4"])
+    world = World(hosts=3, address_range=RANGE, released=core, start=False)
+    for name, host in world.hosts.items():
+        host.core = core if name == "h2" else None
+        host.start()
+    for host in world.hosts:
+        allocate(world, host, [f"{host}-a", f"{host}-b"])
+    world.run_for(5_000)
+
+    found, shares = shown(world), [host["ranges"][0] for host in hosts(world).values()]
+    on_older = answer(world, "h2", ShowMap(parse_cidr(RANGE))), answer(world, "h2", ShowHosts())
+
+    assert (total(found, "leased"), found["containers"], found["uncounted"]) == (6, 4, ["h2"])
+    assert [(share["leased"], share["containers"]) for share in shares] == [(2, 2), (2, None), (2, 2)]
+    assert total(on_older[0], "leased") == 6
+    assert [host["hears"] for host in on_older[1]["hosts"]] == [[1, 2], [0, 2], [0, 1]]
+
+
 def test_a_map_of_one_address_names_its_owner():
     world = busy()
     [lease] = allocate(world, "h3", ["one"])
@@ -88,7 +124,7 @@ def test_the_leases_of_a_host_that_is_down_come_from_a_copy():
 
     found, hits = shown(world), answer(world, "h1", Find("H3-C"))
 
-    assert total(found, "leased") == 21
+    assert total(found, "leased") == found["containers"] == 21
     assert [copy["host"] for copy in found["copied"]] == [copy["host"] for copy in hits["copied"]] == ["h3"]
     assert hits["matches"] == 9
     assert hosts(world)["h3"]["state"] == "down"
