@@ -1,0 +1,185 @@
+"""Measures a lone request: one host, 10 allocations a second, each over a new connection, as container runtimes ask.
+
+    python -m benchmarks.lone [--against COMMIT] [--requests N] [--json]
+
+It takes about 70 seconds. Between two requests a server sleeps and its caches go cold, so a request takes several times
+as long as in a loop. The contenders are the working tree, release 0.4, etcd's JSON gateway and host-local.
+
+* A request by HTTP counts from before `connect` until the answer is complete. A CNI ADD counts from exec to exit.
+* Each contender has its own server, and gets one request in every tenth of a second. The order within that time is
+  shuffled, so other load on the machine hits all alike.
+* The CPU time is that of all threads of the server during the whole run, divided by the requests. So it includes what
+  the server does at rest.
+* If the disk stalls during the run, a daemon commits in its thread for the next minute (docs/design/node.md).
+* host-local reads a file for each address in use. Its address is released after each ADD, so it is at its fastest.
+* The daemons run on loopback, without routes and without container engines.
+"""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import json
+import random
+import socket
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from benchmarks import cni, lean
+from benchmarks.commits import source_of
+from benchmarks.daemons import process, wait_for
+from benchmarks.execs import execute
+from benchmarks.figures import Figures, percentiles, shown
+from benchmarks.load import Step
+from benchmarks.rivals import etcd, hostlocal
+from benchmarks.worker import ROOT
+from ringipam import Client
+
+RELEASE_0_4 = "aa07e0e7"
+PERIOD_S = 0.1
+WARM_UP = 20
+"""Requests that do not count. They load the code, and show a daemon how fast its disk is."""
+PROGRESS = 100
+"""A line of progress is printed after this many requests."""
+APART = ("--routes", "off", "--watch", "none", "--docker-api", "none")
+RATIOS = (("new HTTP", "old HTTP"), ("new HTTP", "etcd"), ("new CNI", "old CNI"), ("new CNI", "host-local"))
+
+
+@dataclass(frozen=True, slots=True)
+class Contender:
+    allocate: Callable[[str], float]
+    """Gets an address for a container, and returns how many milliseconds that took."""
+    server: int | None = None
+    """The process whose CPU time is measured."""
+
+    def cpu_s(self) -> float:
+        """Read the server's CPU clock (clock_getcpuclockid(3)). The ticks in /proc are too coarse for a short run."""
+        return 0.0 if self.server is None else time.clock_gettime(~self.server << 3 | 2)
+
+
+def by_http(connect: Callable[[], socket.socket], encode: lean.Encode, must_hold: bytes, container: str) -> float:
+    request, received = encode(Step("allocate", container)), b""
+    began = time.perf_counter()
+    with connect() as sock:
+        sock.sendall(request)
+        while data := sock.recv(lean.RECEIVE_SIZE):
+            received += data
+            head, ended, body = received.partition(lean.HEAD_END)
+            if ended and len(body) >= lean.content_length(head):
+                break
+        took_ms = (time.perf_counter() - began) * 1e3
+    if not received.startswith(b"HTTP/1.1 2") or must_hold not in received:
+        raise SystemExit(f"an allocation failed: {received!r}")
+    return took_ms
+
+
+def by_cni(plugin: cni.Plugin, container: str, *, release: bool = False) -> float:
+    took_ms, _ = execute(plugin, "ADD", container)
+    if release:
+        execute(plugin, "DEL", container)
+    return took_ms
+
+
+def start(stack: ExitStack, directory: Path, old: Path) -> tuple[dict[str, Contender], dict[str, str]]:
+    """Start the servers. Returns the contenders, and the reasons for those that cannot take part."""
+    found, skipped = {}, {}
+    sources = {"new": ROOT, "old": old}
+    places = {(age, way): directory / f"{age}-{way.lower()}" for way in ("HTTP", "CNI") for age in sources}
+    daemons = {key: stack.enter_context(process(at, *APART, source=sources[key[0]])) for key, at in places.items()}
+    for (age, way), place in places.items():
+        with Client(place / "s") as client:
+            wait_for(client)
+            client.prime()
+        if way == "HTTP":
+            allocate = partial(by_http, partial(lean.over_unix, str(place / "s")), lean.ringipam_request, b'"address"')
+        else:
+            allocate = partial(by_cni, cni.ringipam(place))
+        found[f"{age} {way}"] = Contender(allocate, daemons[age, way].pid)
+    if why := etcd.missing():
+        skipped["etcd"] = why
+    else:
+        server = stack.enter_context(etcd.running(directory / "etcd"))
+        connect = partial(lean.over_tcp, server.port)
+        found["etcd"] = Contender(partial(by_http, connect, lean.etcd_request, b'"succeeded":true'), server.pid)
+    if why := hostlocal.missing():
+        skipped["host-local"] = why
+    else:
+        found["host-local"] = Contender(partial(by_cni, cni.host_local(directory, 0), release=True))
+    return found, skipped
+
+
+def take_turns(contenders: Mapping[str, Contender], numbers: range) -> dict[str, list[float]]:
+    """Ask each contender once in every period. Returns the times by contender."""
+    times: dict[str, list[float]] = {name: [] for name in contenders}
+    names, shuffle = list(contenders), random.Random(0).shuffle
+    due_s = time.perf_counter()
+    for done, number in enumerate(numbers, 1):
+        shuffle(names)
+        for name in names:
+            # A slow answer delays the later requests. Catching up would make them warm.
+            due_s = max(due_s + PERIOD_S / len(names), time.perf_counter())
+            time.sleep(max(0.0, due_s - time.perf_counter()))
+            times[name].append(contenders[name].allocate(f"{number:064x}"))
+        if done % PROGRESS == 0 or done == len(numbers):
+            print(f"{done} of {len(numbers)} requests", file=sys.stderr, flush=True)
+    return times
+
+
+def measure(contenders: Mapping[str, Contender], requests: int) -> dict[str, Figures]:
+    print("warming up", file=sys.stderr, flush=True)
+    take_turns(contenders, range(WARM_UP))
+    print(f"measuring for {requests * PERIOD_S:.0f} s", file=sys.stderr, flush=True)
+    before_s = {name: contender.cpu_s() for name, contender in contenders.items()}
+    times = take_turns(contenders, range(WARM_UP, WARM_UP + requests))
+    figures = {}
+    for name, contender in contenders.items():
+        figures[name] = {f"{rank}_ms": value for rank, value in percentiles(times[name]).items()}
+        if contender.server is not None:
+            figures[name]["cpu_ms"] = round((contender.cpu_s() - before_s[name]) / requests * 1e3, 3)
+    return figures
+
+
+def ratios_of(figures: Mapping[str, Figures]) -> dict[str, Figures]:
+    return {
+        f"{one} / {other}": {key: round(figures[one][key] / value, 3) for key, value in figures[other].items()}
+        for one, other in RATIOS
+        if other in figures
+    }
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--against", default=RELEASE_0_4, metavar="COMMIT", help="the old code; release 0.4")
+    parser.add_argument("--requests", type=int, default=600, metavar="N", help="for each contender; 600")
+    parser.add_argument("--json", action="store_true", help="machine-readable")
+    options = parser.parse_args()
+    if options.requests < 1:
+        parser.error("it takes at least one request")
+    with ExitStack() as stack:
+        old = stack.enter_context(source_of(options.against))
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ringipam-")))
+        print("starting the servers", file=sys.stderr, flush=True)
+        contenders, skipped = start(stack, directory, old)
+        gc.disable()  # the time of a collection would be attributed to a server
+        figures = measure(contenders, options.requests)
+    ratios = ratios_of(figures)
+    if options.json:
+        print(json.dumps({"old": options.against, "figures": figures, "ratios": ratios, "skipped": skipped}, indent=1))
+        return
+    print("| | p50 ms | p95 ms | p99 ms | server's CPU ms |\n|---|---|---|---|---|")
+    for name, row in (figures | ratios).items():
+        cells = (shown(row[key]) if key in row else "" for key in ("p50_ms", "p95_ms", "p99_ms", "cpu_ms"))
+        print(f"| {name} | {' | '.join(cells)} |")
+    print(f"old is {options.against}")
+    for name, why in skipped.items():
+        print(f"without {name}: {why}")
+
+
+if __name__ == "__main__":
+    main()
