@@ -206,12 +206,15 @@ class InlineWriter(Writer):
         self._news = trio.Event()
         self._stopped = False
         self._busy = False
-        self._quick = self._chances = 0
+        self._chances = 0
         life.world.nursery.start_soon(self._serve)
 
     def run(self, function: Callable[[], T], done: Callable[[T | StoreError], None]) -> None:
         self._waiting.append((function, done))  # type: ignore[arg-type]  # each pair fits together
         self._news.set()
+
+    def submit(self, changes: Sequence[Change], done: Callable[[StoreError | None], None]) -> None:
+        self.run(lambda: self._store.commit(changes), done)
 
     def commit_here(self, changes: Sequence[Change]) -> bool:
         """Commit every second time, to cover both paths, but never if a kill at a commit is due."""

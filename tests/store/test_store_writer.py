@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -11,10 +11,10 @@ from queue import SimpleQueue
 
 import pytest
 
-from ringipam.core.durable import PutMeta, Stored
+from ringipam.core.durable import Change, PutMeta, Stored
 from ringipam.errors import StoreError
 from ringipam.node.store.store import Store
-from ringipam.node.store.writer import QUICK_COMMITS, QUICK_S, Writer
+from ringipam.node.store.writer import PAUSE_GROWTH, PAUSE_MAX_S, PAUSE_S, QUICK_COMMITS, QUICK_S, STALL_S, Writer
 
 PATIENCE_S = 10
 
@@ -128,7 +128,7 @@ def test_after_one_commit_that_took_long_nobody_but_the_writers_thread_waits(
     take(monkeypatch, 0.0)
     for number in range(QUICK_COMMITS):
         commit(writer, number)
-    take(monkeypatch, 10 * QUICK_S)
+    take(monkeypatch, 2 * QUICK_S)
     assert writer.commit_here([PutMeta("epoch", "7")])
 
     take(monkeypatch, 0.0)
@@ -158,3 +158,99 @@ def test_a_commit_in_the_thread_that_calls_raises_what_went_wrong(
 
     with pytest.raises(StoreError):
         writer.commit_here([PutMeta("peer", "\ud800")])
+
+
+# ── a disk that is slow now and then ──────────────────────────────────────────────────────────────
+
+COLD_S = 0.002
+"""How long a fast disk may take after an idle moment."""
+
+
+class TimedDisk:
+    """Commits as a lone caller does. The writer's clock moves only as the test says."""
+
+    def __init__(self, store: Store, writer: Writer, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._writer = writer
+        self._now_s = self._takes_s = 0.0
+        monkeypatch.setattr("ringipam.node.store.writer.perf_counter", lambda: self._now_s)
+        monkeypatch.setattr(store, "commit", self._commit)
+
+    def _commit(self, changes: Sequence[Change]) -> None:
+        self._now_s += self._takes_s
+
+    def blocks(self, takes_s: float) -> bool:
+        """Make a commit that takes this long. Returns whether it ran in the caller's thread."""
+        self._takes_s = takes_s
+        if self._writer.commit_here([]):
+            return True
+        commit(self._writer, 0)
+        return False
+
+    def is_trusted_after(self, idle_s: float) -> bool:
+        """Wait, and make a run of quick commits. Returns whether the next one runs in the caller's thread."""
+        self._now_s += idle_s
+        for _ in range(QUICK_COMMITS):
+            self.blocks(COLD_S)
+        return self.blocks(COLD_S)
+
+
+@pytest.fixture
+def disk(store: Store, writer: Writer, monkeypatch: pytest.MonkeyPatch) -> TimedDisk:
+    disk = TimedDisk(store, writer, monkeypatch)
+    assert disk.is_trusted_after(0)
+    return disk
+
+
+def test_cold_commits_of_a_fast_disk_stay_in_the_callers_thread(disk: TimedDisk) -> None:
+    assert all(disk.blocks(COLD_S) for _ in range(100))
+
+
+@pytest.mark.parametrize("takes_s", [2 * QUICK_S, 2 * STALL_S, 2 * PAUSE_S])
+def test_a_disk_that_turns_slow_blocks_the_caller_once(disk: TimedDisk, takes_s: float) -> None:
+    assert [disk.blocks(takes_s) for _ in range(100)] == [True] + [False] * 99
+
+
+def test_a_commit_that_is_neither_quick_nor_a_stall_begins_no_pause(disk: TimedDisk) -> None:
+    assert disk.blocks((QUICK_S + STALL_S) / 2)
+
+    assert disk.is_trusted_after(0)
+
+
+def test_stalls_with_quick_commits_in_between_block_the_caller_once(disk: TimedDisk) -> None:
+    assert disk.blocks(2 * STALL_S)
+
+    for _ in range(20):
+        assert not disk.is_trusted_after(0.9 * PAUSE_S)
+        assert not disk.blocks(2 * STALL_S)
+
+    assert disk.is_trusted_after(PAUSE_S + 1)
+
+
+def test_each_stall_that_blocks_the_caller_makes_the_pause_longer_up_to_a_limit(disk: TimedDisk) -> None:
+    for stalls in range(7):
+        pause_s = min(PAUSE_S * PAUSE_GROWTH**stalls, PAUSE_MAX_S)
+        assert disk.blocks(2 * STALL_S)
+
+        assert not disk.is_trusted_after(pause_s - 1)
+        assert disk.is_trusted_after(1)
+        if pause_s == PAUSE_MAX_S:
+            return
+    pytest.fail("the pause has not reached its limit")
+
+
+def test_old_stalls_are_forgotten(disk: TimedDisk) -> None:
+    assert disk.blocks(2 * STALL_S)
+    assert disk.is_trusted_after(PAUSE_MAX_S + 1)
+
+    assert disk.blocks(2 * STALL_S)
+
+    assert disk.is_trusted_after(PAUSE_S + 1)
+
+
+def test_a_long_commit_in_the_writers_thread_begins_no_pause(disk: TimedDisk) -> None:
+    """It may be a large one, such as an import."""
+    assert disk.blocks(2 * QUICK_S)
+
+    assert not disk.blocks(2 * STALL_S)
+
+    assert disk.is_trusted_after(0)

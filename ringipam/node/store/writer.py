@@ -1,10 +1,20 @@
-"""Commits in a separate thread, or in the caller's thread if the disk is fast."""
+"""Commits in a separate thread, or in the caller's thread if the disk is fast.
+
+A commit in the caller's thread saves two switches of threads, but blocks the event loop. Nobody knows beforehand how
+long a commit will take, so the writer judges the disk by the earlier ones:
+
+* The caller's thread commits only after a few quick commits in a row. So a disk that turns slow blocks it once.
+* A disk that stalls now and then has quick commits in between. So a stall in the caller's thread begins a pause, in
+  which only the writer's thread commits. Each stall during the pause begins the pause again.
+* If the disk blocks the caller's thread again, the pause was too short, and the next one is longer.
+"""
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
+from math import inf
 from queue import Empty, SimpleQueue
 from time import perf_counter
 from typing import TypeVar
@@ -15,10 +25,17 @@ from ringipam.node.store.store import Store
 
 T = TypeVar("T")
 
-QUICK_S = 0.001
-"""A commit that takes longer is slow."""
-QUICK_COMMITS = 16
-"""After this many fast commits in a row, the next one is expected to be fast too."""
+QUICK_S = 0.005
+"""A commit that takes less is quick. After an idle moment, a commit takes about 1 ms even on a fast disk."""
+QUICK_COMMITS = 4
+"""After this many quick commits in a row, the next one is expected to be quick too."""
+STALL_S = 0.02
+"""A commit that takes so long is a stall. Merging the log, or waiting for a busy core, usually takes less."""
+PAUSE_S = 60.0
+"""The length of the first pause."""
+PAUSE_GROWTH = 8
+PAUSE_MAX_S = 24 * 3600.0
+"""The longest pause. After so long without a stall, the next pause is a first one again."""
 IDLE_S = 0.5
 """How often `while_idle` is called while there are no jobs."""
 
@@ -36,7 +53,9 @@ class Writer:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self._submitted = 0  # jobs; written only by the callers' thread
         self._done = 0  # jobs; written only by the writer's thread
-        self._quick = 0  # fast commits in a row
+        self._quick = 0  # quick commits in a row, outside a pause
+        self._stalled_s = -inf  # when the pause began
+        self._pause_s = 0.0
         self._thread = threading.Thread(target=self._work, name="ringipam-store", daemon=False)
         self._thread.start()
 
@@ -45,13 +64,13 @@ class Writer:
         self.run(partial(self._commit, changes), done)
 
     def commit_here(self, changes: Sequence[Change]) -> bool:
-        """Commit in the caller's thread, if the store is idle and recent commits were fast. Returns whether it did.
+        """Commit in the caller's thread, if the store is idle and the disk is fast. Returns whether it did.
 
         Raises StoreError, like `Store.commit`.
         """
         if self._submitted != self._done or self._quick < QUICK_COMMITS:
             return False
-        self._commit(changes)
+        self._commit(changes, is_blocking=True)
         return True
 
     def run(self, function: Callable[[], T], done: Callable[[T | StoreError], None]) -> None:
@@ -82,10 +101,19 @@ class Writer:
                 if (while_idle := self.while_idle) is not None:
                     while_idle()
 
-    def _commit(self, changes: Sequence[Change]) -> None:
+    def _commit(self, changes: Sequence[Change], *, is_blocking: bool = False) -> None:
         began = perf_counter()
         self._store.commit(changes)
-        self._quick = self._quick + 1 if perf_counter() - began < QUICK_S else 0
+        took_s = perf_counter() - began
+        if took_s < QUICK_S and is_blocking:
+            return
+        calm_s = began - self._stalled_s
+        is_paused = calm_s < self._pause_s
+        self._quick = self._quick + 1 if took_s < QUICK_S and not is_paused else 0
+        if took_s >= STALL_S and (is_blocking or is_paused):
+            self._stalled_s = began + took_s
+            if is_blocking:
+                self._pause_s = min(self._pause_s * PAUSE_GROWTH, PAUSE_MAX_S) if calm_s < PAUSE_MAX_S else PAUSE_S
 
 
 def result_of(function: Callable[[], T]) -> T | StoreError:
