@@ -227,6 +227,8 @@ class _Connection:
         """Serve until the client closes, is too slow, or sends invalid HTTP. Raises OSError if the client resets."""
         requests = self._parser.complete
         with self.scope:
+            # The first request usually arrives with the connection, so it is read without a wait.
+            await trio.lowlevel.checkpoint_if_cancelled()
             while await self._receive():
                 while requests:
                     if not await self._answer(requests.popleft()):
@@ -239,15 +241,15 @@ class _Connection:
                         render(Response(HTTPStatus.BAD_REQUEST, body, TEXT), time.time(), keep_alive=False)
                     )
                     return
+                self.due = trio.current_time() + self._idle_s
+                if self._secured:  # TLS may have buffered data that came with the last request
+                    await trio.lowlevel.checkpoint()
+                else:
+                    await trio.lowlevel.wait_readable(self.sock)
 
     async def _receive(self) -> bool:
         """Read until a request is complete or invalid. Returns False if the client has closed the connection."""
-        self.due = trio.current_time() + self._idle_s
         parser, sock = self._parser, self.sock
-        if self._secured:  # TLS may have buffered data that came with the last request
-            await trio.lowlevel.checkpoint()
-        else:
-            await trio.lowlevel.wait_readable(sock)
         while not parser.complete and parser.fault is None:
             try:
                 data = sock.recv(RECEIVE_SIZE)

@@ -47,6 +47,32 @@ async def test_a_connection_serves_one_request_after_another(http: Speaker) -> N
             assert (await stream.receive_some()).endswith(b"10.32.0.%d/12" % number)
 
 
+async def test_a_request_that_arrives_with_its_connection_is_read_without_a_wait(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    waited_for: list[socket.socket | int] = []
+    wait_readable = trio.lowlevel.wait_readable
+
+    async def noting(sock: socket.socket | int) -> None:
+        waited_for.append(sock)
+        await wait_readable(sock)
+
+    async def answer(request: Request) -> Response:
+        return Response(200)
+
+    monkeypatch.setattr(trio.lowlevel, "wait_readable", noting)
+    with unix_listener(tmp_path / "s") as listener, socket.socket(socket.AF_UNIX) as client:
+        client.connect(str(tmp_path / "s"))
+        client.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(Server().serve, [Endpoint(listener, answer)])
+            await wait_readable(client)
+            nursery.cancel_scope.cancel()
+
+        assert client.recv(100).startswith(b"HTTP/1.1 200 OK")
+    assert {sock for sock in waited_for if isinstance(sock, socket.socket)} == {listener}
+
+
 async def test_garbage_gets_400_and_the_connection_is_closed(http: Speaker) -> None:
     async with await trio.open_unix_socket(http.path) as stream:
         await stream.send_all(b"\x16\x03\x01 hello\r\n\r\n")
