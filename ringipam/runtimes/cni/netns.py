@@ -110,10 +110,14 @@ class Kernel:
 
     def _find_mount(self, namespace: str) -> str:
         """Like `mount_of`, but raises any OSError. A daemon in a container may lack mounts that process 1 has."""
+        wanted = namespace.partition(":")[2]
         for process, root in (("self", ""), ("1", f"{self.proc}/1/root")):
-            mounts = (self.proc / process / "mountinfo").read_text(errors="surrogateescape")
+            with open(f"{self.proc}/{process}/mountinfo", "rb", buffering=0) as file:
+                mounts = os.fsdecode(file.readall())
+            if f" net:[{wanted}] " not in mounts:  # the usual case in an ADD, and faster than the pattern
+                continue
             for inode, path in NAMESPACE_MOUNT.findall(mounts):
-                if inode == namespace.partition(":")[2]:
+                if inode == wanted:
                     return root + _unescaped(path)
         return ""
 
