@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import fields, replace
 from functools import partial
 from itertools import starmap
+from pathlib import Path
 
 import trio
 
@@ -45,15 +46,22 @@ STATUS_S = 10.0
 """How often the state is reported to the service manager, unless its watchdog expects it more often."""
 
 
-class UnfreezingStore(Store):
-    """Before a second load, allows the garbage collector to free the objects of the first one."""
+class DaemonStore(Store):
+    """The store of a process that runs for a long time."""
+
+    @classmethod
+    def open(cls, directory: Path) -> Store:
+        store = super().open(directory)
+        store.reserve_log()
+        return store
 
     def load(self) -> Stored:
+        """Before a second load, allow the garbage collector to free the objects of the first one."""
         gc.unfreeze()
         return super().load()
 
 
-ENVIRONMENT = Environment(store_type=UnfreezingStore)
+ENVIRONMENT = Environment(store_type=DaemonStore)
 
 
 def run(config: Config, reload: Callable[[], Config]) -> int:

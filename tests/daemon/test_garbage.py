@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ringipam.daemon import UnfreezingStore
+from ringipam.daemon import DaemonStore
 
 LAUNCHED = """
 import gc, os, signal, sys, threading, time
@@ -36,7 +36,7 @@ def test_the_garbage_collector_skips_the_objects_of_the_start(tmp_path: Path) ->
 
 
 def test_loading_the_state_again_ends_the_freeze(tmp_path: Path) -> None:
-    store = UnfreezingStore.open(tmp_path / "data")
+    store = DaemonStore.open(tmp_path / "data")
     gc.freeze()
     try:
         store.load()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import resource
+import shutil
 import signal
 import sqlite3
 import stat
@@ -14,13 +15,15 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from ipaddress import IPv4Network
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from ringipam.core.durable import PutLease, PutMeta
+from ringipam.daemon import DaemonStore
 from ringipam.errors import StoreError
 from ringipam.model.lease import Lease
-from ringipam.node.store.store import Store
+from ringipam.node.store.store import LOG_SIZE, Store
 
 SUBNET = IPv4Network("10.32.0.0/12")
 ROOT = Path(__file__).parents[2]
@@ -147,6 +150,50 @@ def test_the_log_does_not_grow_with_what_is_committed(tmp_path: Path) -> None:
             store.commit([PutLease(lease(number % 10))])
 
         assert (tmp_path / "ringipam.db-wal").stat().st_size < 8 << 20
+
+
+def test_the_commits_of_a_daemon_need_not_extend_the_log(tmp_path: Path) -> None:
+    log, store = tmp_path / "ringipam.db-wal", DaemonStore.open(tmp_path)
+    try:
+        size = log.stat().st_size
+        for number in range(100):
+            store.commit([PutLease(lease(number))])
+
+        assert log.stat().st_size == size >= LOG_SIZE
+    finally:
+        store.close()
+
+
+@pytest.mark.parametrize(("before", "after"), [(0, 0), (0, 5), (5, 0), (5, 5)])
+def test_a_crash_loses_no_commit_of_a_reserved_log(tmp_path: Path, before: int, after: int) -> None:
+    with opened(tmp_path / "data") as store:
+        for number in range(before):
+            store.commit([PutLease(lease(number))])
+        store.reserve_log()
+        for number in range(before, before + after):
+            store.commit([PutLease(lease(number))])
+        shutil.copytree(tmp_path / "data", tmp_path / "crashed", ignore=shutil.ignore_patterns("*-shm"))
+
+    with opened(tmp_path / "crashed") as store:
+        assert len(store.load().leases) == before + after
+
+
+def test_no_room_is_reserved_on_a_disk_that_is_nearly_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ringipam.node.store.directory.disk_usage", lambda _: SimpleNamespace(free=2 * LOG_SIZE))
+    with opened(tmp_path) as store:
+        store.reserve_log()
+
+        assert not (tmp_path / "ringipam.db-wal").stat().st_size
+
+
+def test_the_store_works_if_the_log_cannot_be_reserved(tmp_path: Path) -> None:
+    with opened(tmp_path) as store:
+        with files_cannot_grow(10_000):
+            store.reserve_log()
+
+        store.commit([PutLease(lease(1))])
+
+        assert len(store.load().leases) == 1
 
 
 # ── failures ──────────────────────────────────────────────────────────────────────────────────────

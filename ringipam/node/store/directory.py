@@ -8,6 +8,7 @@ from contextlib import ExitStack, suppress
 from hashlib import blake2b
 from operator import attrgetter
 from pathlib import Path
+from shutil import disk_usage
 
 from ringipam.errors import StoreError
 from ringipam.model.config import DATABASE
@@ -26,6 +27,11 @@ IF_ALONE = "If there is no other host, claim all addresses that are in use befor
 
 WITHOUT_LOG = b"\x01\x01"
 """The versions of the file format in the header of a database that is not in WAL mode."""
+
+RESERVE_SHARE = 64
+"""Room for the log is reserved only if the disk has this many times as much free space."""
+ZEROS = bytes(4096)
+"""One page. After larger writes, the kernel would cache the log in larger units, which are slower to sync."""
 
 _identity = attrgetter("st_ino", "st_dev")
 
@@ -140,6 +146,22 @@ class Directory:
         except OSError:
             return True
         return False
+
+    def reserve_log(self, size: int) -> None:
+        """Extend the log to `size` bytes with zeros, which SQLite takes for its end. A failure costs only speed.
+
+        A sync is faster if it need not allocate blocks. `fallocate` would leave that work to the first write.
+        """
+        with suppress(OSError):
+            if disk_usage(self.path).free < RESERVE_SHARE * size:
+                return
+            descriptor = os.open(self.log, os.O_WRONLY | os.O_APPEND)  # so that no commit can be overwritten
+            try:
+                for _ in range(os.fstat(descriptor).st_size, size, len(ZEROS)):
+                    os.write(descriptor, ZEROS)
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)  # SQLite holds no lock on this file
 
     def mark(self) -> None:
         """Record on disk that this directory has a peer. From now on, a missing or empty database means lost data."""

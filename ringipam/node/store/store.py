@@ -21,6 +21,8 @@ from ringipam.node.store.transaction import write
 
 CHECKPOINT_PAGES = 1_000
 """The log is merged into the database when it reaches this many pages of 4 KiB (benchmarks/commit.py)."""
+LOG_SIZE = CHECKPOINT_PAGES * (4096 + 24)
+"""The size that the log reaches, in bytes. Each page has a header."""
 
 REASONS = {
     "SQLITE_FULL": "the disk is full",
@@ -100,6 +102,10 @@ class Store:
             if isinstance(error, (sqlite3.Error, OSError, ValueError, OverflowError)):
                 raise self._as_store_error(error) from None
             raise
+
+    def reserve_log(self) -> None:
+        """Give the log its full size now. Otherwise each of the next 300 or so commits has to extend the file."""
+        self._directory.reserve_log(LOG_SIZE)
 
     def verify_files(self) -> None:
         """Raise StoreError if the database or its log is no longer at its path, because a restart would not find it."""
