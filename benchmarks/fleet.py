@@ -49,27 +49,27 @@ CALLS = 500
 """The allocations of the caller that goes from host to host."""
 
 
-def _figure(title: str) -> float:
+def figure(title: str) -> float:
     return field(default=0, metadata={"title": title})
 
 
 @dataclass(slots=True)
 class Measured:
-    ready_s: float = _figure("a new host is ready after, median (s)")
-    ready_s_max: float = _figure("the slowest (s)")
-    join_cpu_s: float = _figure("CPU of a host for all joins (s)")
-    leases_cpu_s: float = _figure("CPU of a host for the leases (s)")
-    ranges: float = _figure("ranges in the ring")
-    routes: float = _figure("routes on a host, at most")
-    rest_percent: float = _figure("CPU of a host at rest (% of a core)")
-    memory_mb: float = _figure("memory of a daemon, at most (MB)")
-    wait_ms: float = _figure("wait of a caller that goes from host to host, p95 (ms)")
-    accused: float = _figure("reports that a running host is unreachable")
-    noticed_s: float = _figure("all know that two hosts are lost after (s)")
-    blocks: float = _figure("blocks of a /16 that were leased at the end, of 1")
+    ready_s: float = figure("a new host is ready after, median (s)")
+    ready_s_max: float = figure("the slowest (s)")
+    join_cpu_s: float = figure("CPU of a host for all joins (s)")
+    leases_cpu_s: float = figure("CPU of a host for the leases (s)")
+    ranges: float = figure("ranges in the ring")
+    routes: float = figure("routes on a host, at most")
+    rest_percent: float = figure("CPU of a host at rest (% of a core)")
+    memory_mb: float = figure("memory of a daemon, at most (MB)")
+    wait_ms: float = figure("wait of a caller that goes from host to host, p95 (ms)")
+    accused: float = figure("reports that a running host is unreachable")
+    noticed_s: float = figure("all know that two hosts are lost after (s)")
+    blocks: float = figure("blocks of a /16 that were leased at the end, of 1")
 
 
-def _wait(what: str, condition: Callable[[], bool]) -> None:
+def wait(what: str, condition: Callable[[], bool]) -> None:
     end = time.monotonic() + WAIT_S
     while not condition():
         if time.monotonic() > end:
@@ -77,7 +77,7 @@ def _wait(what: str, condition: Callable[[], bool]) -> None:
         time.sleep(ASK_S)
 
 
-def _is_ready(host: Host) -> bool:
+def is_ready(host: Host) -> bool:
     with suppress(OSError):
         return bool(host.answers() and host.http("GET", "/readyz")[0] == 200)
     return False
@@ -89,7 +89,7 @@ def _has_logged(host: Host, since: int, texts: Sequence[str]) -> bool:
 
 
 @contextmanager
-def _cpu_of(hosts: Sequence[Host]) -> Iterator[Callable[[], float]]:
+def cpu_of(hosts: Sequence[Host]) -> Iterator[Callable[[], float]]:
     """Yields a function that returns the CPU time of an average host since the start of the block."""
     before = [cpu_s(pid(host)) for host in hosts]
     yield lambda: fmean(cpu_s(pid(host)) - then for host, then in zip(hosts, before, strict=True))
@@ -101,18 +101,18 @@ def found(founders: Sequence[Host]) -> None:
         host.launch(*OPTIONS, "--init", seeds, *(other.endpoint for other in founders if other is not host))
     founders[0].cli("prime")
     for host in founders:
-        _wait(f"{host.name} is ready", partial(_is_ready, host))
+        wait(f"{host.name} is ready", partial(is_ready, host))
 
 
 def join(lab: Lab, measured: Measured) -> None:
     founders, times = lab.hosts[:FOUNDERS], []
     found(founders)
     lab.ranges = ()
-    with _cpu_of(founders) as spent:
+    with cpu_of(founders) as spent:
         for host in lab.hosts[FOUNDERS:]:
             begin = time.monotonic()
             host.launch(*OPTIONS, *(founder.endpoint for founder in founders), wait=False)
-            _wait(f"{host.name} is ready", partial(_is_ready, host))
+            wait(f"{host.name} is ready", partial(is_ready, host))
             times.append(time.monotonic() - begin)
             if host.number % 10 == 0:
                 say(f"{host.name} is ready after {times[-1]:.1f} s")
@@ -124,7 +124,7 @@ def join(lab: Lab, measured: Measured) -> None:
 def lease(hosts: Sequence[Host], leases: int, measured: Measured) -> None:
     """The hosts take turns, as containers start all over a cluster."""
     say(f"{leases} leases on each host")
-    with _cpu_of(hosts) as spent:
+    with cpu_of(hosts) as spent:
         for number in range(leases):
             for host in hosts:
                 host.allocate(f"c{number}", WAIT_S)
@@ -134,7 +134,7 @@ def lease(hosts: Sequence[Host], leases: int, measured: Measured) -> None:
 
 def rest(hosts: Sequence[Host], seconds: float, measured: Measured) -> None:
     say(f"{seconds:.0f} s of rest")
-    with _cpu_of(hosts) as spent:
+    with cpu_of(hosts) as spent:
         time.sleep(seconds)
         measured.rest_percent = spent() / seconds * 100
     measured.ranges = len(hosts[0].view("ring")["tokens"])
@@ -162,7 +162,7 @@ def lose(hosts: Sequence[Host], measured: Measured) -> None:
         host.stop(signal.SIGKILL)
     texts = [f"{host.name} cannot be reached" for host in hosts[-LOST:]]
     for host in hosts[:-LOST]:
-        _wait(f"{host.name} notices", partial(_has_logged, host, before[host.name], texts))
+        wait(f"{host.name} notices", partial(_has_logged, host, before[host.name], texts))
     measured.noticed_s = time.monotonic() - begin
     block = json.dumps({"id": "block", "block": 16, "timeout_s": 30})
     measured.blocks = int(hosts[-LOST - 1].http("POST", "/v1/leases", block)[0] == 201)
@@ -189,12 +189,12 @@ def table(columns: dict[str, Measured]) -> Iterator[str]:
     has_ratio = len(columns) == 2
     yield f"| | {' | '.join([*columns, *['ratio'] * has_ratio])} |"
     yield "|---" * (1 + len(columns) + has_ratio) + "|"
-    for figure in fields(Measured):
-        values = [getattr(measured, figure.name) for measured in columns.values()]
+    for one in fields(Measured):
+        values = [getattr(measured, one.name) for measured in columns.values()]
         cells = [str(value) if isinstance(value, int) else shown(value) for value in values]
         if has_ratio:
             cells.append(f"{values[0] / values[1]:.2f}" if values[1] else "")
-        yield f"| {figure.metadata['title']} | {' | '.join(cells)} |"
+        yield f"| {one.metadata['title']} | {' | '.join(cells)} |"
 
 
 def main() -> None:

@@ -6,7 +6,7 @@ Needs root: each host is a network namespace with a daemon, and all are connecte
 those of the host's interface, so they include the overhead of Ethernet, IP, TCP and TLS. CPU time is taken from the
 kernel. Two cases are measured: one ring of many hosts, and two rings of a few hosts each, one with few tokens and one
 with many. The two rings run side by side, and finally a newcomer joins each of them. The daemons keep no routes unless
-`--routes` says so: in a ring of many tokens, these cost far more than gossip.
+`--routes` says so, so that the figures are those of gossip.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ from ringipam.kernel.addresses import SPARE, VIRTUAL, AddressTable, NewAddresses
 from ringipam.kernel.links import INSIDE, Link, cut_off, index_of, link_name, links
 from ringipam.kernel.neighbours import behind, neighbours
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
-from ringipam.kernel.routes import PROTOCOL, routes
+from ringipam.kernel.routes import PROTOCOL, foreign_routes, routes
 from ringipam.kernel.shortage import unless_short
 from ringipam.model.address import Cidr, enclosing, parse_address, to_address
 from ringipam.server.routes import Asker
@@ -388,9 +388,7 @@ def _is_global(address: int) -> bool:
 
 def foreign_next_hops(netlink: Netlink) -> dict[int, int]:
     """Return the gateways in the routes of other programs, with their interfaces."""
-    return {
-        one.gateway: one.device for one in routes(netlink, 0) if one.protocol != PROTOCOL and one.gateway is not None
-    }
+    return {one.gateway: one.device for one in foreign_routes(netlink) if one.gateway is not None}
 
 
 def name_servers() -> list[int]:

@@ -112,11 +112,6 @@ class Changes(WithSocket):
         """Return whether something has changed since the last call."""
         return self._receive() != []
 
-    def any_but_by(self, netlink: Netlink) -> bool:
-        """Like `any`, without the changes that were asked for on this connection."""
-        received, own = self._receive(), netlink.port
-        return received is None or any(HEADER.unpack_from(data)[4] != own or not own for data in received)
-
     def _receive(self) -> list[bytes] | None:
         """Return all that has arrived, or None if the kernel has dropped some of it."""
         found, has_all = [], True

@@ -14,8 +14,11 @@ from ringipam.kernel.netlink import (
     CREATE,
     DUMP,
     EXCLUSIVE,
+    HEADER,
+    INTERFACES,
     REPLACE,
     ROUTES,
+    RULES,
     Changes,
     Netlink,
     attribute,
@@ -43,6 +46,9 @@ BACKSTOP = METRIC + 1
 that goes, as when `wireguard-go` ends with the service. The default route would then carry the packets unencrypted."""
 
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
+LOSSES = 16, 17, 21
+"""The messages of a changed link, a deleted link and a deleted address. Each has the interface at byte 4."""
+FAMILIES = socket.AF_INET, socket.AF_INET6
 SO_RCVBUFFORCE = 33
 DESTINATION, DEVICE, GATEWAY, PRIORITY, SOURCE, METRICS, HOPS, TABLE, VIA = 1, 4, 5, 6, 7, 8, 9, 15, 18
 SENDER, ARRIVAL = 2, 3
@@ -65,6 +71,7 @@ ELSEWHERE = {4: parse_address("203.0.113.254"), 6: parse_address("2001:db8:ffff:
 
 HEAD = struct.Struct("=BBBBBBBBI")
 """struct rtmsg: family, two prefix lengths, TOS, table, protocol, scope, type, flags."""
+TABLE_AT, PROTOCOL_AT = 4, 5
 HOP = struct.Struct("=HBBi")
 """struct rtnexthop: length with its attributes, flags, weight, device."""
 
@@ -104,12 +111,56 @@ class Way(NamedTuple):
         return self.gateway is None and not self.is_local
 
 
-def routes(
-    netlink: Netlink, protocol: int = PROTOCOL, families: Iterable[int] = (socket.AF_INET, socket.AF_INET6)
-) -> list[Route]:
+def routes(netlink: Netlink, protocol: int = PROTOCOL, families: Iterable[int] = FAMILIES) -> list[Route]:
     """Return the routes with this protocol number; 0 stands for all."""
+    return list(map(_read, _listed(netlink, protocol, families)))
+
+
+def each_route(netlink: Netlink) -> Iterator[Route]:
+    """Ask for our routes at once, and read one after the other."""
+    return map(_read, _listed(netlink, PROTOCOL))
+
+
+def foreign_routes(netlink: Netlink) -> list[Route]:
+    """Return the routes of other programs."""
+    return [_read(entry) for entry in _listed(netlink, 0) if entry[PROTOCOL_AT] != PROTOCOL]
+
+
+def _listed(netlink: Netlink, protocol: int, families: Iterable[int] = FAMILIES) -> list[bytes]:
     requests = (HEAD.pack(family, 0, 0, 0, MAIN, protocol, 0, 0, 0) for family in families)
-    return [_read(entry) for request in requests for entry in netlink.ask(GET_ROUTE, request, DUMP)]
+    return [entry for request in requests for entry in netlink.ask(GET_ROUTE, request, DUMP)]
+
+
+class Notices(NamedTuple):
+    routes: list[tuple[bool, Route]]
+    """The routes of the main table that were added (True) or deleted."""
+    devices: set[int]
+    """The interfaces that have changed, or have lost an address."""
+
+
+class NetworkChanges(Changes):
+    """Tells what has changed in this host's interfaces, routes and rules."""
+
+    def __init__(self) -> None:
+        super().__init__(INTERFACES | ROUTES | RULES)
+
+    def read(self, own: Netlink) -> Notices | None:
+        """Leaves out the routes that were asked for on `own`. Returns None if that is all.
+
+        Raises BufferError if changes were missed.
+        """
+        if (received := self._receive()) is None:
+            raise BufferError
+        found, port, has_any = Notices([], set()), own.port, False
+        for data in received:
+            for kind, _, entry in messages(data):
+                if kind not in (NEW_ROUTE, DELETE_ROUTE):
+                    has_any = True
+                    found.devices.update(struct.unpack_from("=i", entry, 4) if kind in LOSSES else ())
+                elif not port or HEADER.unpack_from(data)[4] != port:
+                    has_any = True
+                    found.routes.extend([(kind == NEW_ROUTE, _read(entry))] if entry[TABLE_AT] == MAIN else ())
+        return found if has_any else None
 
 
 class RouteChanges(Changes):
@@ -130,7 +181,7 @@ class RouteChanges(Changes):
             (kind == NEW_ROUTE, _read(entry))
             for data in received
             for kind, _, entry in messages(data)
-            if HEAD.unpack_from(entry)[4] == MAIN
+            if entry[TABLE_AT] == MAIN
         ]
 
 

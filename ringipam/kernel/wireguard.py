@@ -15,6 +15,7 @@ import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -179,8 +180,7 @@ class _InKernel(Device):
                     peer.handshake_s = struct.unpack_from("=q", its[HANDSHAKE])[0]
                 if ENDPOINT in its:
                     peer.endpoint = _read_endpoint(its[ENDPOINT])
-                prefixes = (attributes(one, 0) for _, one in each_attribute(its.get(ALLOWED, b"")))
-                peer.allowed.update(Cidr(read_address(one[ADDRESS]), one[LENGTH][0]) for one in prefixes)
+                peer.allowed.update(_read_prefix(one) for _, one in each_attribute(its.get(ALLOWED, b"")))
         return State(key, port, peers)
 
     def start(self, port: int) -> None:
@@ -199,6 +199,15 @@ class _InKernel(Device):
         with Netlink(NETLINK_GENERIC) as generic:
             family = _family(generic)
             return [answer for body in bodies for answer in generic.ask(family, head + body, flags)]
+
+
+@lru_cache(maxsize=16_384)
+def _read_prefix(told: bytes | str) -> Cidr:
+    """The interface is read every few seconds, and its prefixes are mostly the same."""
+    if isinstance(told, str):
+        return parse_cidr(told)
+    its = attributes(told, 0)
+    return Cidr(read_address(its[ADDRESS]), its[LENGTH][0])
 
 
 def _head(command: int) -> bytes:
@@ -263,7 +272,7 @@ class _InProgram(Device):
                 case "last_handshake_time_sec":
                     peer.handshake_s = int(value)
                 case "allowed_ip":
-                    peer.allowed.add(parse_cidr(value))
+                    peer.allowed.add(_read_prefix(value))
                 case _:
                     pass
         return State(key, port, peers)

@@ -32,6 +32,7 @@ IRRELEVANT = frozenset(
         "warnings",
         "patience",  # no host is slow here
         "ring_changes",  # caches, and what tells whether they are outdated
+        "recent_changes",
         "_gap",
         "_hashes",
         "_owners",

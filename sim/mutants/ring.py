@@ -6,7 +6,7 @@ from ringipam.core.ownership.donor import Donor
 from ringipam.core.ownership.possession import Possession
 from ringipam.core.ring import ring
 from ringipam.core.ring.ring import Ring
-from ringipam.features.routes.rules import NextHops
+from ringipam.features.routes.view import View
 from sim.mutants.mutant import Edit, Mutant, Shown
 
 MUTANTS = (
@@ -175,6 +175,6 @@ MUTANTS = (
         "design, routes",
         "Packets are sent to the host that gave a range away, not to the one that has it.",
         ("RoutesLeadToTheContainers",),
-        (Edit(NextHops._hosts, "owner = claim.owner if", "owner = claim.writer if"),),
+        (Edit(View._stretches, "owner = claim.owner", "owner = claim.writer"),),
     ),
 )

@@ -127,3 +127,20 @@ def test_bars_of_real_hosts_count_a_change_by_hosts_reached() -> None:
     assert any(
         line.startswith("| 100,000 | 1.00 s | 2.00 s | 3.00 s | 20,000 B") for line in hosts.lines([short, long])
     )
+
+
+@pytest.mark.root
+def test_a_change_of_the_routes_costs_at_most_twice_as_much_in_a_ring_of_fifty_times_the_size() -> None:
+    small, large = printed("benchmarks.route_change")
+
+    assert large["ranges"] > 45 * small["ranges"]
+    assert 0 < large["instructions"] <= 2 * small["instructions"]
+
+
+@pytest.mark.slow
+@pytest.mark.root
+def test_many_pools_are_measured_with_and_without_routes() -> None:
+    off, direct = printed("benchmarks.pools", "--hosts", "3", "--pools", "4").values()
+
+    assert (off["routes"], min(off["ranges"], direct["ranges"], direct["routes"]) > 8) == (0, True)
+    assert min(off["wait_ms"], direct["cpu_s"]) > 0

@@ -153,7 +153,7 @@ def test_the_tunnels_stay_off_if_another_program_has_the_port(ring: Ring) -> Non
         status, said = first.fails("tunnels", "on")
 
     assert status
-    assert "h2 has no tunnel, as cannot open UDP port 6783" in said
+    assert "h2 has no tunnel (cannot open UDP port 6783" in said
     await_direct(ring)
 
 

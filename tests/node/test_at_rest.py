@@ -23,9 +23,9 @@ from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_veth, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
-from ringipam.kernel.netlink import ROUTES, Changes, Netlink
+from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.opening import Opening
-from ringipam.kernel.routes import Route, delete_route, put_route
+from ringipam.kernel.routes import NetworkChanges, Route, delete_route, put_route
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import Config
 from ringipam.model.plan import Group, Plan, Pool
@@ -114,16 +114,17 @@ def test_a_new_plan_wakes_its_feature_at_once(host: str, tmp_path: Path, plan: P
 
 
 def test_own_routes_are_told_from_those_of_other_programs(host: str) -> None:
-    """The kernel adds routes of IPv6 by itself after a link has come up, so this listens only for IPv4."""
-    with (
-        inside(host, Netlink) as own,
-        inside(host, Netlink) as other,
-        inside(host, partial(Changes, ROUTES & 0xFF)) as changes,
-    ):
+    with inside(host, Netlink) as own, inside(host, Netlink) as other, inside(host, NetworkChanges) as changes:
+
+        def told() -> list[tuple[bool, Route]]:
+            """The kernel adds routes of IPv6 by itself after a link has come up."""
+            notices = changes.read(own)
+            return [one for one in notices.routes if one[1].destination.family == 4] if notices else []
+
         put_route(own, Route(RANGE))
-        assert not changes.any_but_by(own)
+        assert not told()
         delete_route(other, Route(RANGE))
-        assert changes.any_but_by(own)
+        assert told() == [(False, Route(RANGE))]
 
 
 @pytest.fixture

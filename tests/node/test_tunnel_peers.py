@@ -36,12 +36,14 @@ def carry_out(there: dict[bytes, set[Cidr]], change: Change) -> None:
     )
 )
 def test_the_peers_follow_the_ring_and_a_prefix_that_stays_is_never_missing(steps) -> None:
-    peers, there = Peers(), {}
+    peers, there, before = Peers(), {}, {}
     for names, owners in steps:
         prefixes = {name: {prefix for prefix in owners if owners[prefix] == name} for name in {*owners.values()}}
+        peers.moved.update(prefix for prefix, _ in owners.items() ^ before.items())
+        before = owners
         staying = set().union(*there.values()) & owners.keys()
 
-        for change in peers.changes(OWN, [host(name) for name in names], prefixes, {}, 0.0):
+        for change in peers.changes(OWN, [host(name) for name in names], owners, {}, 0.0):
             carry_out(there, change)
             assert staying <= set().union(*there.values())
 
@@ -49,11 +51,11 @@ def test_the_peers_follow_the_ring_and_a_prefix_that_stays_is_never_missing(step
         if keyless := set().union(*(prefixes[name] for name in prefixes.keys() - names)):
             wanted[NOBODY] = keyless
         assert there == wanted
-        assert not peers.changes(OWN, [host(name) for name in names], prefixes, {}, 0.0)
+        assert not peers.changes(OWN, [host(name) for name in names], owners, {}, 0.0)
 
 
 def test_after_a_start_a_host_keeps_its_peer_until_it_says_another_key() -> None:
-    peers, prefixes = Peers(), {"a": {PREFIXES[0]}}
+    peers, prefixes = Peers(), {PREFIXES[0]: "a"}
     peers.note({b"a" * 32: Peer(None, 100, {PREFIXES[0]}), b"x" * 32: Peer(None, 100, {PREFIXES[1]})}, 0.0, 100.0)
 
     assert peers.changes(OWN, [host("a", "")], prefixes, {}, 0.0) == [Change(b"x" * 32, is_removed=True)]
@@ -62,9 +64,9 @@ def test_after_a_start_a_host_keeps_its_peer_until_it_says_another_key() -> None
 
 def test_the_key_of_a_removed_host_does_not_go_to_its_silent_heir() -> None:
     peers = Peers()
-    peers.changes(OWN, [host("a"), host("b", "")], {"a": {PREFIXES[0]}}, {}, 0.0)
+    peers.changes(OWN, [host("a"), host("b", "")], {PREFIXES[0]: "a"}, {}, 0.0)
 
-    peers.changes(OWN, [host("b", "")], {"b": {PREFIXES[0]}}, {}, 0.0)
+    peers.changes(OWN, [host("b", "")], {PREFIXES[0]: "b"}, {}, 0.0)
 
     assert peers.there.keys() == {NOBODY}
 

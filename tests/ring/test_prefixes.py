@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringipam.core.ring.shares import split
-from ringipam.features.routes.prefixes import Stretch, fewest_prefixes
+from ringipam.features.routes.prefixes import Prefixes, Stretch
 from ringipam.model.address import Cidr, parse_cidr
 
 NETWORK = parse_cidr("10.32.0.0/27")
@@ -27,6 +27,10 @@ def stretches(owners: list[str], start: int) -> list[Stretch]:
     return found
 
 
+def fewest_prefixes(stretches: list[Stretch], within: Cidr) -> dict[Cidr, str]:
+    return Prefixes(within).assign(stretches)
+
+
 def looked_up(routes: dict[Cidr, str], address: int) -> str:
     """Return where a routing table sends packets: the longest prefix has priority."""
     matching = [route for route in routes if address in route.range]
@@ -38,6 +42,28 @@ def test_every_address_leads_to_its_host_and_all_others_nowhere(owners: list[str
     routes = fewest_prefixes(stretches(owners, NETWORK.start), NETWORK)
 
     assert [looked_up(routes, NETWORK.start + at) for at in range(NETWORK.size)] == owners
+
+
+changes = st.lists(
+    st.tuples(st.integers(0, NETWORK.size - 1), st.integers(1, NETWORK.size), st.sampled_from(["", *"abc"]))
+)
+
+
+@given(hosts, changes)
+def test_routes_that_follow_changes_are_those_made_anew(owners: list[str], changes: list[tuple[int, int, str]]) -> None:
+    prefixes = Prefixes(NETWORK, apart="a")
+    routes = prefixes.assign(stretches(owners, NETWORK.start))
+
+    for first, length, hop in changes:
+        end = min(first + length, NETWORK.size)
+        owners[first:end] = [hop] * (end - first)
+        routes |= prefixes.assign([Stretch(NETWORK.start + first, NETWORK.start + end, hop)])
+        routes = {prefix: hop for prefix, hop in routes.items() if hop}
+
+        assert routes == Prefixes(NETWORK, apart="a").assign(stretches(owners, NETWORK.start))
+        others = {prefix: hop for prefix, hop in routes.items() if hop != "a"}
+        assert [looked_up(others, at) or "a" for at in range(*NETWORK.range)] == [one or "a" for one in owners]
+        assert [looked_up(routes, at) for at in range(*NETWORK.range)] == owners
 
 
 @pytest.mark.parametrize("hosts", [2, 3, 5, 10, 33, 100])

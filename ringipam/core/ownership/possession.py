@@ -17,6 +17,7 @@ Every change of the ring goes through `join`. `follower` is told at once what th
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import TYPE_CHECKING, Protocol
@@ -48,6 +49,7 @@ from ringipam.model.lease import MAC_LABEL, WITHHELD
 if TYPE_CHECKING:
     from ringipam.core.state import State
 
+RECENT_MAX = 256
 RUMOUR_SEGMENTS_MAX = 500
 """Larger changes are left to anti-entropy, which sends only what the other side lacks."""
 EPOCH_JUMP_MAX = 1 << 20
@@ -101,6 +103,8 @@ class Possession:
         """The ring has no owners as long as this peer belongs to no `cluster`."""
         self.ring_changes = 0
         """Counts the joins that changed the ring. Caches of ring data compare it."""
+        self.recent_changes: deque[tuple[Changed, ...]] = deque(maxlen=RECENT_MAX)
+        """What the last of these joins have changed, for a cache that follows the ring."""
         self.overwrites = 0
         """Counts how often another peer has taken addresses from this one."""
         self.epoch = max([keys.EPOCH.read(stored.meta), *(claim.epoch for claim in stored.tokens.values())])
@@ -197,6 +201,7 @@ class Possession:
         if not joined:
             return
         self.ring_changes += 1
+        self.recent_changes.append(joined.changed)
         self._effects.change(PutTokens(joined.removed, joined.put))
         self._log_ownership(joined.changed, source)
         for changed in joined.changed:

@@ -100,7 +100,8 @@ class FilterKeeper:
 
     async def start(self) -> None:
         if self._host.node.may_hold(lambda peer: bool(self._current(peer.shared))):
-            self._former_hosts = hosts_in(await trio.to_thread.run_sync(self._table.listed) or "")
+            listed = await trio.to_thread.run_sync(self._table.listed)
+            self._former_hosts = hosts_in(listed or "")
             with trio.move_on_after(START_S):
                 while self._host.routing is None:
                     self._core.take()

@@ -131,17 +131,26 @@ def _remove(options: Namespace) -> None:
     print_answer(options, {"removed": removed}, text)
 
 
+NEXT_STEPS = {
+    "on": "if you use `ringipam cni install`, repeat it on each host, so that new containers get the tunnels' MTU",
+    "off": "nothing between containers is encrypted now, and only hosts of one LAN have routes: see `ringipam routes`",
+}
+
+
 def _tunnels(options: Namespace) -> None:
     if options.force and options.state != "on":
         raise RequestError("--force goes with `tunnels on`")
     if options.state is None:
         (print_json if options.json else _print_tunnels)(client(options).tunnels())
         return
-    progress.waits_for("handshakes between all hosts" if options.state == "on" else "the other hosts")
+    trying = "handshakes between all hosts (this goes on after Ctrl-C; `ringipam tunnels off` ends it)"
+    progress.waits_for(trying if options.state == "on" else "the other hosts")
     done = client(options).switch_tunnels(options.state, options.force, options.timeout)
     print_answer(options, done, f"the tunnels are {done['state']}{'' if done['changed'] else ' already'}")
     for text in () if options.json else done["warnings"]:
         warn(f"warning: {text}")
+    if done["changed"] and not options.json:
+        warn(NEXT_STEPS[done["state"]])
 
 
 def _print_tunnels(found: TunnelsDict) -> None:

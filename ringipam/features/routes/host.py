@@ -5,17 +5,18 @@ It asks the node which host has which addresses, and never touches routes of oth
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
-from functools import cache
 from math import inf
 from typing import NamedTuple
 
 import trio
+from msgspec.structs import replace
 
-from ringipam.api.views import Why
 from ringipam.errors import RingIpamError
+from ringipam.features.routes.entries import Entries, Entry, Leg, Legs, direct_leg
 from ringipam.features.routes.firewalls import Firewalls
+from ringipam.features.routes.foreign import Foreign
 from ringipam.features.routes.requests import (
     FindRoutes,
     FoundRoutes,
@@ -27,6 +28,7 @@ from ringipam.features.routes.requests import (
     WantedTunnels,
 )
 from ringipam.features.routes.rules import route_inputs
+from ringipam.features.routes.table import RouteTable, paced
 from ringipam.features.routes.tunnel import TunnelKeeper
 from ringipam.features.routes.ways import (
     LINK_LOCAL,
@@ -39,25 +41,26 @@ from ringipam.features.routes.ways import (
     resolved,
 )
 from ringipam.host import Host, Routing
-from ringipam.host.strangers import foreign_next_hops, name_servers
+from ringipam.host.strangers import foreign_next_hops
 from ringipam.host.upkeep import Problems, answer_to, running
 from ringipam.kernel.addresses import Interface, addresses
-from ringipam.kernel.netlink import INTERFACES, ROUTES, RULES, Changes, Netlink
 from ringipam.kernel.opening import Opening
-from ringipam.kernel.routes import BACKSTOP, Route, Way, delete_route, put_route, reaches_elsewhere, routes
-from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
-from ringipam.model.address import TICKETS, Cidr, address_text, enclosing, family_of
+from ringipam.kernel.routes import (
+    NetworkChanges,
+    Way,
+)
+from ringipam.model.address import Cidr, address_text, enclosing, family_of
 from ringipam.model.config import parse_endpoint
 from ringipam.model.names import names_text
 from ringipam.node.clock import next_round_s
 
 PAUSE_S = 0.5
-"""The least time between two comparisons of the routes."""
+"""The least time between two changes of the routes."""
 JOINING_S, JOINING_PAUSE_PER_HOST_S, JOINING_PAUSE_MAX_S = 10.0, 0.025, 2.0
-"""A join brings several changes, and each host compares all its routes. So for some time after a host has joined, the
+"""A join brings several changes, and each host then looks at all others. So for some time after a host has joined, the
 pause is longer among many hosts."""
 COMPARE_S = 60.0
-"""How often they are compared although no change was reported."""
+"""How often all routes are compared with the kernel's although no change was reported."""
 LEARN_S = 10.0
 """For this long after its start, the daemon still learns where the other hosts are. It then removes only a route that
 would keep OSPF from passing on a new one."""
@@ -65,8 +68,6 @@ LOOK_S = 5.0
 """How often open connections are checked, as the kernel does not report them."""
 RESOLVE_S = 10.0
 """How often the names of other hosts are looked up."""
-FOREIGN_MAX, ASKED_MAX, NAMED_MAX = 512, 64, 5
-"""How many addresses routes leave out, how many are looked up at once, and how many a warning names."""
 MISSING_S = 4.0
 """For so long a host may lack routes without a warning, as a new one has yet to say where it takes packets."""
 
@@ -87,21 +88,10 @@ async def open_host(host: Host) -> AsyncIterator[None]:
         yield
 
 
-class Entry(NamedTuple):
-    """A prefix and its route, or the reason why there is none."""
-
-    prefix: Cidr
-    host: str
-    route: Route | None
-    reason: str = ""
-
-
 class Network(NamedTuple):
     """What the kernel has said of this host's network."""
 
     addresses: list[Interface]
-    gateways: Iterable[int]
-    """Those in the routes of other programs."""
     ways: dict[int, Way | None]
     """To the hosts that were looked up so far."""
 
@@ -112,6 +102,9 @@ class RouteKeeper:
         """`direct`, `export` or `off`."""
         self._host = host
         self._found = FoundRoutes()
+        """The last answer of the node, without its prefixes."""
+        self._number = 0
+        self._asking = trio.Lock()
         self._named: dict[str, list[int]] = {}
         """The addresses of the other hosts that are known by name."""
         self._new_peers = trio.Event()
@@ -119,34 +112,27 @@ class RouteKeeper:
         self._core = host.node.watch(route_inputs if self.mode != "off" else bool)
         self._kernel: Network | None = None
         """None after the kernel has reported a change."""
+        self._gateways: Iterable[int] | None = None
+        """Those in the routes of other programs. None if they may have changed."""
         self._is_due = True
-        """Whether the routes must be compared."""
-        self._is_unfinished = False
-        """Whether the last comparison has left a route that is missing or not needed."""
+        """Whether more than prefixes has changed."""
         self._has_hosts_in_ranges = False
         self._look_s = 0.0
         """When open connections are checked again."""
         self._next_hops: tuple[int, ...] = ()
         self._ranges: set[Cidr] = set()
         """All ranges since the start, except retired ones. If this host leaves the ring, its routes there go."""
-        self._own: tuple[Entry, ...] = ()
-        """This host's ranges. Packets to unused addresses end here, and do not go on to another router."""
-        self._others: tuple[Entry, ...] = ()
-        """The ranges of other hosts, in mode `direct`."""
         self._near: tuple[Cidr, ...] = ()
         """The networks that this host shares with others."""
-        self._foreign: dict[int, None] = {}
-        """Addresses in the ranges that this host reaches by another route, such as that of an operator. They stay here
-        until a restart, as the operator may come again."""
-        self._refused: dict[Cidr, str] = {}
-        """Prefixes whose route the kernel refuses, and why."""
+        self._is_alone = True
+        """Whether all other daemons run on this machine."""
         self._missing_since_s: dict[str, float] = {}
         """The hosts to which a route is missing."""
-        self._kept: set[Cidr] = set()
-        """Prefixes whose routes this process has needed. Others may be those of another daemon on this host."""
-        self._containers: set[int] = set()
-        """Addresses that would be in `_foreign`, but are leased."""
         self._netlink = host.table.netlink
+        self._changes: NetworkChanges | None = None
+        self._foreign = Foreign(host)
+        self._table = RouteTable(self._netlink, self._let_requests_pass, host.presence.is_alone)
+        self._entries = Entries(host.config.name, self._table)
         self._problems = Problems()
         self._port = parse_endpoint(host.config.listen_on)[1]
         self.firewalls = Firewalls(self._problems, self._port)
@@ -162,7 +148,7 @@ class RouteKeeper:
 
     async def remove_tunnel(self) -> None:
         """For a daemon without routes. An earlier run may have had a tunnel."""
-        await self.tunnel.follow(WantedTunnels(), (), Paths())
+        await self.tunnel.follow(WantedTunnels(), Paths())
 
     async def show_tunnels(self) -> TunnelsReport:
         """It asks the node first, as `cni install` needs the MTU right after a start."""
@@ -174,24 +160,23 @@ class RouteKeeper:
         found, paths = self._found, Paths()
         with suppress(OSError):  # the comparison of the routes reports it
             paths = self._ways().paths(found.tunnels.hosts, self._named) if found.tunnels.switch else paths
-        await self.tunnel.follow(found.tunnels, found.others, paths)
+        await self.tunnel.follow(found.tunnels, paths)
 
     async def show(self) -> RoutesReport:
         """The routes, and what is missing, as in `ringipam routes --json`."""
         if self.mode == "off":
             await self._ask(None)
             reason = "this host runs with --routes off, or may not change routes"
-            self._others = tuple(Entry(one.prefix, one.host, None, reason) for one in self._found.others)
-        published = (Entry(*one, None, "") for shown in self._host.published_routes for one in shown())
-        shown = list(map(self._report, (*self._shown, *published)))
+            self._entries.reframe(lambda *_: Leg(None, reason), None)
+        entries: list[Entry] = []
+        with suppress(OSError):  # it is among the failures
+            entries += self._entries.of_own() if self.mode == "export" else self._entries.of_others()
+        entries += (Entry(*one, None, "") for shown in self._host.published_routes for one in shown())
+        shown = [self._report(entry) async for entry in paced(entries, trio.lowlevel.checkpoint)]
         return RoutesReport(self.mode, shown, self._failures(), list(map(str, self._found.unrouted)))
 
     def _failures(self) -> list[str]:
         return [*self._problems.values(), *self.firewalls.warnings()]
-
-    @property
-    def _shown(self) -> tuple[Entry, ...]:
-        return self._own if self.mode == "export" else self._others
 
     def _report(self, entry: Entry) -> RouteReport:
         prefix, host, route, reason = entry
@@ -200,17 +185,11 @@ class RouteKeeper:
             host=host,
             via=address_text(route.gateway) if route and route.gateway is not None else "",
             device=device_name(route.device) if route and route.device else "",
-            problem=self._refused.get(prefix, reason),
+            problem=self._table.refused.get(prefix, reason),
         )
 
     def warnings(self) -> list[str]:
-        found = [*self._failures(), *self.tunnel.warnings()]
-        if self._foreign:
-            named = ", ".join(map(address_text, list(self._foreign)[:NAMED_MAX]))
-            found.append(
-                f"this host talks to {named}, which lies in the cluster's ranges and is no container: routes leave"
-                " that out until a restart. Unless you have, exclude its network on all hosts, or choose another range"
-            )
+        found = [*self._failures(), *self.tunnel.warnings(), *self._foreign.warnings()]
         due_s = trio.current_time() - MISSING_S
         if hosts := names_text(sorted(host for host, since_s in self._missing_since_s.items() if since_s <= due_s)):
             found.append(
@@ -221,38 +200,41 @@ class RouteKeeper:
 
     def _note_missing(self) -> None:
         """A silent host has a warning of its own, and a daemon on this machine needs no route."""
-        ways, now = self._ways(), trio.current_time()
-        is_alone = all((way := ways.to(host)) and way.is_local for host in self._hosts())
-        missing = {entry.host for entry in self._shown if entry.reason or entry.prefix in self._refused}
-        named = () if is_alone or self._is_tunnelled else missing - self._found.silent
+        entries, now = self._entries, trio.current_time()
+        if self.mode == "export":
+            missing = set() if entries.own.isdisjoint(self._table.refused) else {self._host.config.name}
+        else:
+            refused = (entries.others[prefix].host for prefix in self._table.refused if prefix in entries.others)
+            missing = {*entries.lacking.values(), *refused}
+        named = () if self._is_alone or self._is_tunnelled else missing - self._found.silent
         self._missing_since_s = {host: self._missing_since_s.get(host, now) for host in named}
 
     # ── the kernel ───────────────────────────────────────────────────────────────────────────────
 
     async def keep_routes(self) -> None:
-        """Compare the routes when the core or the kernel reports a change, and otherwise seldom."""
+        """Follow the changes that the core or the kernel reports. Compare all routes at first, and then seldom."""
         remove_from_s = trio.current_time() + LEARN_S
         compare_s = 0.0
-        with Changes(INTERFACES | ROUTES | RULES) as changes:
+        with NetworkChanges() as self._changes:
             while True:
                 now = trio.current_time()
                 self._core.take()
-                if self._has_changed(changes) or now >= compare_s:
-                    self._kernel, self._is_due = None, True
+                self._note_changes()
+                if now >= compare_s:
+                    self._forget_the_kernel()
                     compare_s = min(next_round_s(COMPARE_S), remove_from_s if now < remove_from_s else inf)
                 with suppress(RingIpamError):  # the disk fails, or the node is shutting down
                     await self._learn()
-                if self._is_due:
-                    self._is_due = False
+                if self._is_due or self._entries.due or self._table.is_unfinished:
                     with self._problems.reporting("routes"):
-                        await self._compare(is_learning=now < remove_from_s)
-                        compare_s = min(compare_s, next_round_s(LOOK_S) if self._is_unfinished else inf)
-                    if self._has_changed(changes) or "routes" in self._problems:
-                        self._kernel, self._is_due = None, True
+                        await self._follow(is_learning=now < remove_from_s)
+                    self._note_changes()
+                    if "routes" in self._problems:
+                        self._forget_the_kernel()
                 pause_s = self._pause_s(now)
-                if not self._is_due:
+                if not (self._is_due or self._entries.due):
                     with self._core.until_changed(min(compare_s, next_round_s(LOOK_S))):
-                        await trio.lowlevel.wait_readable(changes)
+                        await trio.lowlevel.wait_readable(self._changes)
                 if trio.current_time() < now + pause_s:
                     await trio.sleep_until(now + pause_s)
 
@@ -260,19 +242,59 @@ class RouteKeeper:
         hosts = len(self._found.peers) if now < self._joined_s + JOINING_S and not self._found.follow_groups else 0
         return min(max(PAUSE_S, hosts * JOINING_PAUSE_PER_HOST_S), JOINING_PAUSE_MAX_S)
 
-    def _has_changed(self, changes: Changes) -> bool:
-        """Whether the kernel has reported a change. Our own routes count only if they can lead to another host."""
-        return changes.any() if self._has_hosts_in_ranges else changes.any_but_by(self._netlink)
+    def _forget_the_kernel(self) -> None:
+        self._kernel, self._gateways, self._is_due, self._table.is_stale = None, None, True, True
+
+    def _note_changes(self) -> None:
+        """Take what the kernel has reported. Our routes are read again only if it may have deleted some silently."""
+        try:
+            notices = self._changes.read(self._netlink) if self._changes else None
+        except BufferError:
+            return self._forget_the_kernel()
+        if notices is None:
+            return None
+        self._kernel, self._is_due = None, True
+        for is_added, route in notices.routes:
+            if not self._table.note(is_added, route) and route.gateway is not None:
+                self._gateways = None
+        return None if self._table.devices.isdisjoint(notices.devices) else self._forget_the_kernel()
+
+    async def _let_requests_pass(self) -> None:
+        self._note_changes()  # the kernel keeps only some hundred reports, and each of our routes makes one
+        await trio.lowlevel.checkpoint()
 
     async def _learn(self) -> None:
-        """Ask the node for the routes. Before they change, and now and then, look for addresses to leave out."""
+        """Ask the node for the routes. Before they cover more, and now and then, look for addresses to leave out."""
         if await self._ask(self._next_hops) or trio.current_time() >= self._look_s:
-            self._look_s = next_round_s(LOOK_S)
-            if await self._note_foreign():
+            self._look_s, has_new = next_round_s(LOOK_S), False
+            with self._problems.reporting("routes"):
+                if self._gateways is None:
+                    self._gateways = foreign_next_hops(self._netlink)
+                has_new = await self._foreign.look(self._ranges, self._gateways, lambda: networks_of(self._shared()))
+            if has_new:
                 await self._ask(self._next_hops)
 
-    async def _compare(self, *, is_learning: bool) -> None:
-        """Make the routes and the firewalls fit the last answer of the node. Raises OSError."""
+    async def _follow(self, *, is_learning: bool) -> None:
+        """Make the tunnel, the firewalls and the routes fit the last answer of the node. Raises OSError."""
+        if self._is_due:
+            self._is_due = False
+            await self._reframe(is_learning=is_learning)
+        due = list(self._entries.due)
+        async for prefix in paced(due, self._let_requests_pass):
+            self._entries.pass_on(prefix)
+        await self.tunnel.follow_prefixes()
+        has_changed = await self._table.settle(
+            {*self._ranges, *self._found.retired},
+            self._published(),
+            lambda prefix: is_learning and self._is_managed(prefix.start),
+            is_exported=self.mode == "export",
+        )
+        if has_changed and self._has_hosts_in_ranges:  # our own routes can then lead to another host
+            self._kernel, self._is_due = None, True
+        self._note_missing()
+
+    async def _reframe(self, *, is_learning: bool) -> None:
+        """Work out all that does not depend on single prefixes. Raises OSError."""
         shared = self._shared()
         told = self._next_hops, self._near
         self._next_hops = own_next_hops(shared, self._ranges, self._ways().sources(self._hosts()))
@@ -283,19 +305,25 @@ class RouteKeeper:
             with suppress(RingIpamError):
                 await self._ask(self._next_hops)
         await self._follow_with_tunnel()
-        self._others = tuple(
-            self._tunnelled() if self._is_tunnelled else self._direct() if self.mode == "direct" else ()
-        )
-        hosts = self._hosts()
-        self._own = tuple(self._exported()) if hosts else ()
+        hosts, ways, there = self._hosts(), self._ways(), self._network.addresses
+        bridges = [(enclosing(at, length), device) for device, at, length in there if self._is_managed(at)]
+        self._entries.reframe(self._legs(ways), bridges if hosts else None)
         self._has_hosts_in_ranges = any(map(self._is_managed, hosts))
+        self._is_alone = all((way := ways.to(host)) and way.is_local for host in hosts)
         opening = self._needed_opening()
         # Without other hosts in sight, the rules from before the start may still be needed.
-        is_certain = not is_learning or opening.devices or (self._found.own and not self._found.peers)
+        is_certain = not is_learning or opening.devices or (self._entries.own and not self._found.peers)
         self.firewalls.want(opening if is_certain else None)
         self._publish(opening)
-        self._keep(remove=not is_learning)
-        self._note_missing()
+
+    def _legs(self, ways: Ways) -> Legs:
+        if self._is_tunnelled:  # without an interface the routes are `unreachable`, and never direct
+            problem = "" if self.tunnel.index else f"this host has no tunnel: {self.tunnel.problem}"
+            leg = Leg((self.tunnel.index, None), problem, is_tunnelled=True)
+            return lambda *_: leg
+        if self.mode == "direct":
+            return lambda host, hops, family: direct_leg(ways.next_hop(hops, family), host, hops, family)
+        return lambda *_: None
 
     def _publish(self, opening: Opening) -> None:
         """Tell other features what they need to know. Only networks do, so it changes seldom without them."""
@@ -312,7 +340,7 @@ class RouteKeeper:
     def _network(self) -> Network:
         """What the kernel has said since it has last reported a change. Raises OSError."""
         if self._kernel is None:
-            self._kernel = Network(addresses(self._netlink), foreign_next_hops(self._netlink), {})
+            self._kernel = Network(addresses(self._netlink), {})
         return self._kernel
 
     def _ways(self) -> Ways:
@@ -324,17 +352,15 @@ class RouteKeeper:
 
     async def remove_if_none_is_needed(self) -> None:
         """Remove the routes that this process has set. Its host may have left the ring, or been removed, just now."""
-        if not self._kept:
+        if not self._table.kept:
             return
         # The disk may hang.
         with trio.move_on_after(PAUSE_S), suppress(RingIpamError), self._problems.reporting("routes"):
             await self._ask(None)
-            if not (self._found.own or self._found.others):
+            if not (self._entries.own or self._entries.others):
                 if not self._found.tunnels.switch:
                     self.tunnel.remove()
-                unneeded = self._kept - self._published()
-                for route in [one for one in routes(self._netlink) if one.destination in unneeded]:
-                    delete_route(self._netlink, route)
+                self._table.remove_kept(self._published())
 
     def _published(self) -> set[Cidr]:
         """A range may have been added over addresses that are unique by routes."""
@@ -352,138 +378,36 @@ class RouteKeeper:
                 await self._new_peers.wait()
 
     async def _ask(self, next_hops: tuple[int, ...] | None) -> bool:
-        """Ask the node for the routes, and tell it this host's next hops. Returns whether something changed."""
-        answer = await answer_to(self._host.node, FindRoutes(next_hops, frozenset(self._foreign), self._near))
-        if answer is self._found:
+        """Ask the node for the routes, and tell it our next hops. Returns whether more than prefixes have changed."""
+        async with self._asking:
+            verb = FindRoutes(next_hops, frozenset(self._foreign.addresses), self._near, since=self._number)
+            answer = await answer_to(self._host.node, verb)
+            had = bool(self._entries.own), bool(self._entries.others)
+            self.tunnel.move(self._entries.take(answer))
+            self._number = answer.number
+        found = replace(answer, own=(), others=(), gone=(), number=0, is_whole=True)
+        if found == self._found and had == (bool(self._entries.own), bool(self._entries.others)):
             return False
-        if answer.peers != self._found.peers:
+        if found.peers != self._found.peers:
             self._new_peers.set()
-        if len(answer.peers) > len(self._found.peers):
+        if len(found.peers) > len(self._found.peers):
             self._joined_s = trio.current_time()
-        self._found, self._is_due = answer, True
-        self._ranges = self._ranges.union(answer.ranges).difference(answer.retired)
-        self._foreign = dict.fromkeys(filter(self._is_managed, self._foreign))
+        self._table.is_stale |= (found.ranges, found.retired) != (self._found.ranges, self._found.retired)
+        self._found, self._is_due = found, True
+        self._ranges = self._ranges.union(found.ranges).difference(found.retired)
+        self._foreign.addresses = dict.fromkeys(filter(self._is_managed, self._foreign.addresses))
         return True
-
-    async def _note_foreign(self) -> bool:
-        """Look for addresses in the ranges that this host reaches by another route. Returns whether there are new ones.
-
-        A route of ours would cut them off, and end the session of an operator who works from there.
-        """
-        known = len(self._foreign)
-        found: set[int] = set()
-        with self._problems.reporting("routes"), Netlink(NETLINK_SOCK_DIAG) as sockets:
-            servers = set(name_servers())
-            near = cache(lambda: networks_of(self._shared()))
-            used = connected_addresses(sockets).union(self._network.gateways, servers)
-            found = {
-                address
-                for address in used - self._foreign.keys()
-                if any(address in one.range and reaches_elsewhere(self._netlink, address, one) for one in self._ranges)
-                and not any(address in network.range for network in near())
-            }
-        self._containers &= found
-        if found <= self._containers:
-            return False
-        limit = trio.CapacityLimiter(ASKED_MAX)
-
-        async def note(address: int) -> None:
-            with suppress(RingIpamError):
-                async with limit:
-                    answer = await answer_to(self._host.node, Why(address))
-                # A host that does not answer may have a container that is the name server.
-                if answer.leases or (answer.missing and address in servers):
-                    self._containers.add(address)
-                    return
-            self._foreign[address] = None
-
-        async with trio.open_nursery() as nursery:
-            for address in sorted(found - self._containers)[: FOREIGN_MAX - known]:
-                nursery.start_soon(note, address)
-        return len(self._foreign) > known
 
     def _hosts(self) -> set[int]:
         """Return the addresses of the other hosts, as far as they are known."""
         found = {at for peer in self._found.peers if (at := literal(peer)) is not None}
-        hops = {hop for hops in {one.next_hops for one in self._found.others} for hop in hops}
-        return found.union(*self._named.values(), (hop for hop in hops if hop not in LINK_LOCAL))
+        return found.union(*self._named.values(), (hop for hop in self._found.next_hops if hop not in LINK_LOCAL))
 
     def _is_managed(self, address: int) -> bool:
         return any(address in one.range for one in self._ranges)
 
-    def _keep(self, *, remove: bool) -> None:
-        """Make the kernel's routes equal to those that are needed, inside the cluster's ranges.
-
-        Where no route is known, the kernel keeps its own, which may be the one from before a restart.
-        """
-        ranges = [one.range for one in (*self._ranges, *self._found.retired)]
-        found = [route for route in routes(self._netlink) if any(route.destination.start in one for one in ranges)]
-        backstops = {route.destination: route for route in found if route.metric == BACKSTOP}
-        there = backstops | {route.destination: route for route in found if route.metric != BACKSTOP}
-        self._refused = {}
-        published = self._published()
-        needed = [entry for entry in (*self._own, *self._others) if entry.prefix not in published]
-        prefixes = {entry.prefix for entry in needed}
-        self._kept = (self._kept & there.keys()) | prefixes
-        unneeded = there.keys() - prefixes - published
-        is_shared = bool(unneeded - self._kept) and not self._host.presence.is_alone()
-        if is_shared:
-            unneeded &= self._kept
-        missing = [route for prefix, _, route, _ in needed if route is not None and there.get(prefix) != route]
-        tunnelled = {entry.prefix for entry in self._others} - published if self._is_tunnelled else set()
-        missing += [Route(prefix, metric=BACKSTOP) for prefix in tunnelled - backstops.keys()]
-        # OSPFv2 names a prefix by its first or last address. A routing daemon drops a new one whose name is taken.
-        ends = {end for route in missing for end in _ends(route.destination)} if self.mode == "export" else set()
-        in_the_way = {prefix for prefix in unneeded if not ends.isdisjoint(_ends(prefix))}
-        self._delete(there[prefix] for prefix in in_the_way)
-        for route in missing:
-            try:
-                put_route(self._netlink, route, is_tunnelled=route.device == self.tunnel.index)
-            except OSError as error:
-                self._refused[route.destination] = f"the kernel refuses it: {error.strerror}"
-        self._is_unfinished = is_shared or bool(self._refused)
-        gone = {one for one in unneeded - in_the_way if remove or not self._is_managed(one.start)}
-        self._delete(there[one] for one in gone)
-        self._delete(backstops[one] for one in backstops.keys() - tunnelled if one in gone or one in prefixes)
-
-    def _delete(self, unneeded: Iterable[Route]) -> None:
-        for route in unneeded:
-            prefix = route.destination
-            if prefix.size > 1 or prefix.start not in TICKETS.range:  # a range such as fd00::/8 contains the tickets
-                delete_route(self._netlink, route)
-
-    def _tunnelled(self) -> Iterator[Entry]:
-        """Yield the routes into the tunnel. Without an interface they are `unreachable`, and never direct."""
-        problem = "" if self.tunnel.index else f"this host has no tunnel: {self.tunnel.problem}"
-        for prefix, host, _ in self._found.others:
-            yield Entry(prefix, host, Route(prefix, self.tunnel.index), problem)
-
-    def _direct(self) -> Iterator[Entry]:
-        """Yield the routes to the ranges of other hosts."""
-        found = cache(self._ways().next_hop)
-        for prefix, host, hops in self._found.others:
-            hop = found(hops, prefix.family)
-            if hop is not None:
-                yield Entry(prefix, host, Route(prefix, *hop))
-            elif hops:
-                told = ", ".join(map(address_text, hops))
-                where = f"{host} ({told}) is on no IPv{prefix.family} network of this host"
-                yield Entry(prefix, host, None, f"{where}: run `ringipam tunnels on`, or see docs/routes.md")
-            else:
-                why = f"{host} keeps no routes itself, or shares no network with the others"
-                why += ": for hosts in different networks, run `ringipam tunnels on`, or see docs/routes.md"
-                yield Entry(prefix, host, None, why)
-
-    def _exported(self) -> Iterator[Entry]:
-        """Yield the routes to this host's own ranges. If a bridge has such a range, its route leads there."""
-        there = self._network.addresses
-        bridges = [(enclosing(at, length), device) for device, at, length in there if self._is_managed(at)]
-        for prefix in self._found.own:
-            device = next((device for subnet, device in bridges if subnet.range.covers(prefix.range)), 0)
-            yield Entry(prefix, self._host.config.name, Route(prefix, device))
-
     def _needed_opening(self) -> Opening:
-        ways, hosts = self._ways(), sorted(self._hosts()) if self._own else ()
+        ways, hosts = self._ways(), sorted(self._hosts()) if self._entries.own else ()
         devices = {host: way.device for host in hosts if (way := ways.to(host)) and not way.is_local}
         known = sorted({*devices, *self._found.own_addresses}) if devices else ()
         prefixes = [Cidr(host, 32 if family_of(host) == 4 else 128) for host in known]
@@ -494,7 +418,3 @@ class RouteKeeper:
         if self._is_tunnelled and names:
             return opening._replace(hosts=(), devices=[self.tunnel.name], tunnel=self.tunnel.name, cards=names)
         return opening
-
-
-def _ends(prefix: Cidr) -> tuple[int, int]:
-    return prefix.start, prefix.range.end - 1

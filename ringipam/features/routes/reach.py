@@ -288,7 +288,9 @@ def _lost_later(netlink: Netlink, host: str, target: int, replies: Mapping[Ping,
             f" container does not answer: {there}"
         )
     if _is_tunnel(way_to(netlink, target)):
-        return f"nothing comes back through the tunnel: see `ringipam tunnels`, and {there}"
+        return (
+            f"nothing comes back through the tunnel: check that its UDP port is open (`ringipam tunnels`), and {there}"
+        )
     if hops := [hop for hop in _next_hop(netlink, target) if _is_answered(replies, Ping(hop))]:
         setting = FORWARDING[family_of(target)]
         return (

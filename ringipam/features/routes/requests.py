@@ -44,6 +44,8 @@ class WantedTunnels(NamedTuple):
     hosts: tuple[TunnelHost, ...] = ()
     places: tuple[tuple[Cidr, Range], ...] = ()
     """Where this host's own addresses may be: ranges, each with a part of it, the best first."""
+    is_known: bool = True
+    """False until a new host has heard of the switch. It may have lost its disk, and still have a tunnel."""
 
 
 class FoundRoutes(Struct, frozen=True, gc=False):
@@ -67,6 +69,14 @@ class FoundRoutes(Struct, frozen=True, gc=False):
     """The names of the hosts that cannot be reached."""
     tunnels: WantedTunnels = WantedTunnels()
     networks: Networks = Networks()
+    next_hops: frozenset[int] = frozenset()
+    """Of all other hosts."""
+    number: int = 0
+    """For `FindRoutes.since`."""
+    is_whole: bool = True
+    """If not, `own` and `others` have only the prefixes that have changed."""
+    gone: tuple[Cidr, ...] = ()
+    """Then these are the prefixes that no host has any more."""
 
 
 class FindRoutes(Request[FoundRoutes], frozen=True):
@@ -81,6 +91,8 @@ class FindRoutes(Request[FoundRoutes], frozen=True):
     """Addresses that this host reaches in another way. No route may cover them."""
     near: tuple[Cidr, ...] = ()
     """Networks that this host shares with others, which it reaches there without a route."""
+    since: int | None = None
+    """The number of the last answer that the one who follows the routes has, or 0. It then gets only the changes."""
 
 
 class RouteReport(Report):

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec.structs import replace
 
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.durable import Stored
@@ -15,14 +17,15 @@ from ringipam.core.state import State
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.core.wire.members import Member, Standing
-from ringipam.features.routes.prefixes import Stretch, fewest_prefixes
+from ringipam.features.routes.prefixes import Stretch
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner, TunnelHost, WantedTunnels
-from ringipam.features.routes.switch import SWITCH, TunnelSwitch, state_of, tunnel_of
+from ringipam.features.routes.switch import ATTEMPT, SWITCH, TunnelSwitch, state_of, tunnel_of
+from ringipam.features.routes.view import View
 from ringipam.model.address import Cidr, Range, prefixes_of
 from ringipam.model.lease import is_gateway_id
 from ringipam.model.networks import DOCUMENTS
 
-FOLLOWED = SWITCH, *DOCUMENTS
+FOLLOWED = SWITCH, ATTEMPT, *DOCUMENTS
 """The documents on which the answer depends, beside the pools and groups."""
 
 
@@ -41,6 +44,7 @@ def route_inputs(peer: Peer) -> object:
         shared.plan,
         shared.needs_changes,
         shared.hash_of(FOLLOWED),
+        shared.compared,
         state.unleased.own,
         peer.disputes.strays,
         bool(leases_matter) and (len(state.leases), state.leases.last, state.register.puts),
@@ -52,14 +56,20 @@ class NextHops(Part):
         super().__init__(state)
         self._disputes = disputes
         self._networks = CurrentNetworks()
-        self._found = FoundRoutes()
-        self._found_for: object = None
-        """What `_found` was computed from."""
+        self._view = View(state.possession, state.me)
+        self._frame = FoundRoutes()
+        """The answer without prefixes."""
+        self._frame_for: object = None
+        """What `_frame` was computed from."""
+        self._next_hops: dict[str, tuple[int, ...]] = {}
+        """Of each member, as in the last answer."""
+        self._whole: FoundRoutes | None = None
+        self._number = 0
+        self._news: set[Cidr] = set()
+        """The prefixes that have changed since the answer with this number."""
         self._foreign: frozenset[int] = frozenset()
         """Addresses of hosts, and of those that this host talks to outside the cluster."""
         self._near: tuple[Cidr, ...] = ()
-        self._tables: dict[Cidr, tuple[list[Stretch], dict[Cidr, str], dict[Cidr, str]]] = {}
-        """Range → its hosts, and the prefixes of this host and of the others. Most news changes none of them."""
         self._claimed: set[int] = set()
         self._claimed_for: object = None
         """What `_claimed` was computed from."""
@@ -74,10 +84,11 @@ class NextHops(Part):
             self.unleased.talked_to = verb.foreign
         members = {member.peer: member for member in self.members.all()}
         at = (
-            self.possession.ring_changes,
+            self.possession.cluster,
             self.members.departures,
             [(member.peer, member.address, member.next_hops, member.strays) for member in members.values()],
             [peer for peer in members if not self.members.reachable(peer)],
+            self.ranges.all,
             list(self.ranges.excluded),
             self.pools.all,
             self._tunnels(members),
@@ -90,12 +101,34 @@ class NextHops(Part):
             verb.foreign,
             own_addresses := {at for at, need in self.unleased.needed.items() if need.use == OWN},
         )
-        if at != self._found_for:
+        changed: set[Cidr] = set()
+        if at != self._frame_for:
             self._foreign = verb.foreign | own_addresses
-            found, self._found_for = self._routes(members, own_addresses), at
-            if found != self._found:
-                self._found = found
-        self.effects.reply(request, self._found)
+            frame, self._frame_for = self._reframe(members, own_addresses), at
+            if frame != self._frame:
+                self._frame, self._whole = frame, None
+            before, self._next_hops = self._next_hops, {peer: member.next_hops for peer, member in members.items()}
+            if moved := {peer for peer, hops in self._next_hops.items() if before.get(peer, hops) != hops} - {self.me}:
+                changed = {prefix for prefix, peer in self._view.peers.items() if peer in moved}
+        if changed := changed | self._view.update():
+            self._whole = None
+            self._news.update(changed if self._number else ())
+        if verb.since is None:
+            answer = self._whole = self._whole or self._with(self._view.peers)
+        else:
+            is_whole = not verb.since or verb.since != self._number
+            self._number, news, self._news = self._number + 1, self._news, set()
+            answer = replace(self._with(self._view.peers if is_whole else news), number=self._number, is_whole=is_whole)
+        self.effects.reply(request, answer)
+
+    def _with(self, prefixes: Collection[Cidr]) -> FoundRoutes:
+        found: dict[str, list[Cidr]] = {}
+        for prefix in sorted(prefixes, key=lambda prefix: (prefix.start, prefix.prefix_len)):
+            found.setdefault(self._view.peers.get(prefix, ""), []).append(prefix)
+        own, gone = tuple(found.pop(self.me, ())), tuple(found.pop("", ()))
+        hosts = ((its, name_of(peer), self._next_hops[peer]) for peer, its in found.items())
+        others = tuple(PrefixOwner(prefix, name, hops) for its, name, hops in hosts for prefix in its)
+        return replace(self._frame, own=own, others=others, gone=gone)
 
     def _publish(self, hops: tuple[int, ...]) -> None:
         """Tell all hosts where to send packets for this host's containers, also for those at addresses of others."""
@@ -159,40 +192,39 @@ class NextHops(Part):
         partly = [net.range for net in self._near if not any(one.range.covers(net.range) for one in self.ranges.all)]
         return [span for span in spans if any(network.covers(span) for network in partly)]
 
-    def _routes(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
-        mine: dict[Cidr, str] = {}
-        others: dict[Cidr, str] = {}
-        unrouted: list[Range] = []
+    def _reframe(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
+        """Work out all that does not follow from the ring."""
         part_of_ring = self.possession.cluster and not self.members.gone(self.me)
-        for one in self.ranges.all if part_of_ring else ():
-            exceptions = self._exceptions(one, members)
-            unrouted += self._unrouted(one, exceptions)
-            hosts = self._hosts(one, members, exceptions)
-            if one not in self._tables or self._tables[one][0] != hosts:
-                here = fewest_prefixes(_only(hosts, lambda hop: hop == self.me), one)
-                self._tables[one] = hosts, here, fewest_prefixes(_only(hosts, lambda hop: hop != self.me), one)
-            mine |= self._tables[one][1]
-            others |= self._tables[one][2]
-        tunnels = self._tunnels(members)
+        exceptions = {one: self._exceptions(one, members) for one in self.ranges.all if part_of_ring}
+        unrouted = [span for one, its in exceptions.items() for span in self._unrouted(one, its)]
+        reachable = {peer for peer in members if self.members.reachable(peer)}
+        alive = {name_of(peer): peer for peer in members if peer in reachable}
+
+        def host_of(owner: str) -> str:
+            """The containers of a former peer are on the same machine as its successor."""
+            return owner if owner in reachable else alive.get(name_of(owner), owner if owner in members else "")
+
+        self._view.reframe(exceptions, host_of)
+        tunnels, others = self._tunnels(members), [members[peer] for peer in self.members.others()]
         return FoundRoutes(
-            self.ranges.all,
-            tuple(members[peer].address for peer in self.members.others()),
-            tuple(mine),
-            tuple(PrefixOwner(prefix, name_of(peer), members[peer].next_hops) for prefix, peer in others.items()),
-            bool(self.shared.group_at),
-            tuple(one for one in self.ranges.all if one.range in self.pools.retired),
-            tuple(prefix for span in unrouted for prefix in prefixes_of(span)),
-            tuple(sorted(own_addresses)),
-            frozenset(map(name_of, self.members.others())) - {name_of(peer) for peer in self.members.in_reach()},
-            tunnels._replace(places=self._places(unrouted)) if tunnels.switch else tunnels,
-            self._networks(self.shared),
+            ranges=self.ranges.all,
+            peers=tuple(member.address for member in others),
+            follow_groups=bool(self.shared.group_at),
+            retired=tuple(one for one in self.ranges.all if one.range in self.pools.retired),
+            unrouted=tuple(prefix for span in unrouted for prefix in prefixes_of(span)),
+            own_addresses=tuple(sorted(own_addresses)),
+            silent=frozenset(map(name_of, self.members.others())) - {name_of(peer) for peer in self.members.in_reach()},
+            tunnels=tunnels._replace(places=self._places(unrouted)) if tunnels.switch else tunnels,
+            networks=self._networks(self.shared),
+            next_hops=frozenset(hop for member in others for hop in member.next_hops),
         )
 
     def _tunnels(self, members: Mapping[str, Member]) -> WantedTunnels:
         """Without the places of this host's addresses, but with all that they depend on apart from the routes."""
         state, switch = state_of(self.shared)
         if not switch or not self.possession.cluster or self.members.gone(self.me):
-            return WantedTunnels()
+            has_heard = SWITCH in self.shared.documents or self.shared.compared or not self.members.others()
+            return WantedTunnels(is_known=self.members.gone(self.me) or (bool(self.possession.cluster) and has_heard))
         others = (members[peer] for peer in self.members.others() if name_of(peer) != self.settings.name)
         by_name = {  # the last one of a name counts
             name_of(one.peer): one for one in sorted(others, key=lambda one: (self._is_heard(one), one.peer))
@@ -245,30 +277,6 @@ class NextHops(Part):
         routed = difference([(at, at + 1) for at in groups if at in one.range], [at[:2] for at in strays])
         return strays + [Stretch(at, at + 1, groups[at]) for piece in routed for at in range(*piece)]
 
-    def _hosts(self, one: Cidr, members: Mapping[str, Member], exceptions: list[Stretch]) -> list[Stretch]:
-        """Return which member has the containers at each address of a range: its owner, apart from the exceptions."""
-        alive = {name_of(peer): peer for peer in members if self.members.reachable(peer)}
-        found = list(exceptions)
-        for start, end, claim in self.possession.ring.segments(*one.range):
-            # The containers of a former peer are on the same machine as its successor.
-            owner = claim.owner if self.members.reachable(claim.owner) else alive.get(name_of(claim.owner), claim.owner)
-            found += [
-                Stretch(*piece, owner if owner in members else "")
-                for piece in difference([(start, end)], [at[:2] for at in exceptions])
-            ]
-        return sorted(found)
-
 
 def _forwards(member: Member) -> bool:
     return bool(member.next_hops or (member.tunnel and member.tunnel.key))
-
-
-def _only(hosts: Iterable[Stretch], wanted: Callable[[str], bool]) -> list[Stretch]:
-    """Return the same addresses, without the next hops that are not wanted. Neighbours with one next hop are merged."""
-    found: list[Stretch] = []
-    for start, end, hop in hosts:
-        hop = hop if wanted(hop) else ""
-        if found and found[-1].hop == hop:
-            start = found.pop().start
-        found.append(Stretch(start, end, hop))
-    return found

@@ -1,17 +1,17 @@
-"""The switch of the tunnels: one shared document for the whole ring (docs/design/features.md, "Tunnels").
+"""The switch of the tunnels: two shared documents for the whole ring (docs/design/features.md, "Tunnels").
 
     off ── `tunnels on` ──▶ trying ── all pairs have shaken hands ──▶ on ── `tunnels off` ──▶ off
                               └── a problem, or the time is over ──▶ off
 
 While the tunnels are tried, hosts make their interfaces, and routes stay direct. Each host says in its member record
-with whom it has had no handshake. Only the host that has begun an attempt ends it by itself: a host that has missed the
-outcome could otherwise undo it, and packets would travel unencrypted.
+with whom it has had no handshake. Only the host that has begun an attempt ends it by itself. An attempt has a document
+of its own, so that a host that ends one late cannot switch off what an operator has switched on meanwhile.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.members.shared import SharedDocuments
@@ -34,17 +34,16 @@ from ringipam.model.lease import is_tunnel_address
 from ringipam.model.names import names_text
 
 KIND = "tunnels/"
-SWITCH = f"{KIND}state"
+SWITCH, ATTEMPT = f"{KIND}state", f"{KIND}attempt"
 LOOK_MS = 200
 NAMED_MAX = 4
 
 
 def state_of(shared: SharedDocuments) -> tuple[TunnelState, int]:
     """Return the state of the switch and its version. A state of a later release counts as `on`."""
-    content = shared.contents.get(SWITCH, "")
-    if not content:
-        return "off", 0
-    return "trying" if content == "trying" else "on", shared.documents[SWITCH][0].number
+    state: TunnelState = "on" if shared.contents.get(SWITCH) else "trying" if shared.contents.get(ATTEMPT) else "off"
+    versions = (shared.documents[name][0] for name in (SWITCH, ATTEMPT) if name in shared.documents)
+    return state, 0 if state == "off" else sum(version.number for version in versions)
 
 
 def tunnel_of(member: Member) -> Tunnel | None:
@@ -59,6 +58,10 @@ class _Attempt:
     end_ms: int
     switch: int = 0
     """The version that says `trying`, once it is written."""
+    unconfirmed: list[str] = field(default_factory=list)
+    """Which hosts did not answer before it began."""
+    aside: list[str] = field(default_factory=list)
+    """The hosts that keep no routes."""
 
 
 class TunnelSwitch(Part):
@@ -79,8 +82,8 @@ class TunnelSwitch(Part):
         founders = self._election.founders
         if founders and self.settings.tunnels:  # all founders make the same version
             self.shared.learn([DocumentVersion(SWITCH, 1, founders[0], "on")], self.me)
-        if state_of(self.shared)[0] == "trying" and self.shared.documents[SWITCH][0].writer == self.me:
-            self.shared.change({SWITCH: ""})  # the attempt has ended with the last process
+        if state_of(self.shared)[0] == "trying" and self.shared.documents[ATTEMPT][0].writer == self.me:
+            self.shared.change({ATTEMPT: ""})  # the attempt has ended with the last process
         self._stand_aside()
 
     def warnings(self) -> Iterator[str]:
@@ -91,7 +94,7 @@ class TunnelSwitch(Part):
                 "this host has --tunnels, but its ring has no tunnels, so nothing between containers is encrypted: run"
                 " `ringipam tunnels on`, or remove the option"
             )
-        if state == "trying" and not self.members.reachable(writer := self.shared.documents[SWITCH][0].writer):
+        if state == "trying" and not self.members.reachable(writer := self.shared.documents[ATTEMPT][0].writer):
             yield f"{name_of(writer)} has not finished trying the tunnels: run `ringipam tunnels on` or `off`"
         if {"", "on"} <= {*self.shared.rivals(SWITCH)}:
             yield (
@@ -144,27 +147,27 @@ class TunnelSwitch(Part):
     def _write(self, content: str) -> bool:
         """Returns whether the switch said something else. A new version also ends a dispute of two operators."""
         before = self.shared.rivals(SWITCH) or [""]
-        if before != [content]:
-            self.shared.change({SWITCH: content})
+        changes = {SWITCH: content} if before != [content] else {}
+        if changes := changes | ({ATTEMPT: ""} if self.shared.contents.get(ATTEMPT) else {}):
+            self.shared.change(changes)
         return before[0] != content
 
     def _switch_off(self, request: int) -> None:
         def answer(found: Unconfirmed) -> None:
             reason = found._replace(older=()).reason()  # an earlier release has no tunnel
-            warnings = [f"not every host has switched yet: {reason}"] if reason else []
+            warnings = [f"the containers of a host are cut off until it has switched too: {reason}"] if reason else []
             self._switching_off.answer(request, SwitchedReport("off", has_changed, warnings))
 
         has_changed = self._write("")
         self._switching_off.add(request, None)
-        self._receipts.collect(KIND, (SWITCH,), answer)
+        self._receipts.collect(KIND, (SWITCH, ATTEMPT), answer)
 
     def _try(self, attempt: _Attempt, found: Unconfirmed) -> None:
-        if found.hosts:
-            self._end(attempt, [found.reason()])
-        elif state_of(self.shared)[0] == "on":
+        attempt.unconfirmed = [found.reason()] if found.hosts else []
+        if (found.hosts and not attempt.verb.force) or state_of(self.shared)[0] == "on":
             self._end(attempt, [])
         else:
-            self.shared.change({SWITCH: "trying"})
+            self.shared.change({ATTEMPT: "trying"})
             attempt.switch = state_of(self.shared)[1]
             self._looking.after(LOOK_MS)
 
@@ -181,7 +184,10 @@ class TunnelSwitch(Part):
         members = (member for member in self.members.all() if not member.standing.gone)
         said = {name_of(member.peer): tunnel_of(member) for member in members}
         ends = {host: tunnel for host, tunnel in sorted(said.items()) if tunnel and tunnel.switch == switch}
-        problems = [f"{host} has no tunnel, as {end.problem}" for host, end in ends.items() if end.problem]
+        problems = [f"{host} has no tunnel ({end.problem})" for host, end in ends.items() if end.problem]
+        attempt.aside = [host for host, end in ends.items() if not end.port]
+        if len(attempt.aside) == len(said):
+            problems.append("all hosts run with --routes off, or may not change routes")
         waits = [f"no answer from {names_text(missing)}"] if (missing := sorted(said.keys() - ends.keys())) else []
         waits += [
             f"{host} has no handshake with {names_text(end.silent)} (open UDP port {end.port} between them)"
@@ -192,14 +198,17 @@ class TunnelSwitch(Part):
             self._end(attempt, problems or waits)
 
     def _end(self, attempt: _Attempt, obstacles: list[str]) -> None:
+        obstacles = [*attempt.unconfirmed, *obstacles]
         if obstacles and not attempt.verb.force:
             if attempt.switch:
-                self._write("")
+                self.shared.change({ATTEMPT: ""})
             more = f"; and {len(obstacles) - NAMED_MAX} more" if obstacles[NAMED_MAX:] else ""
             text = f"the tunnels stay off: {'; '.join(obstacles[:NAMED_MAX])}{more}. --force cuts such hosts off"
             self._answer(NotReadyError(text))
-        else:
-            self._answer(SwitchedReport("on", self._write("on"), obstacles))
+            return
+        if aside := names_text(attempt.aside):
+            obstacles.append(f"nothing is encrypted to or from containers on {aside}, because of --routes off")
+        self._answer(SwitchedReport("on", self._write("on"), obstacles))
 
     def _answer(self, answer: SwitchedReport | NotReadyError) -> None:
         self._attempt = None

@@ -7,7 +7,7 @@ read every few seconds. Without tunnels, nothing is read after the start.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from math import inf
 
@@ -20,7 +20,6 @@ from ringipam.core.wire.members import Tunnel
 from ringipam.errors import RingIpamError
 from ringipam.features.routes.firewalls import withdraw_own
 from ringipam.features.routes.requests import (
-    PrefixOwner,
     TellTunnel,
     TunnelHost,
     TunnelHostReport,
@@ -39,13 +38,12 @@ from ringipam.kernel.routes import BACKSTOP, delete_route, routes
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.config import against_tunnels, parse_endpoint
 from ringipam.model.names import names_text
+from ringipam.model.paths import NO_PART, mtu_inside
 
 LOOK_S, SOON_S = 5.0, 0.5
 """How often the interface is read: usually, and while a first handshake is awaited."""
 GRACE_S = 20.0
 """For so long a host may lack its first handshake without a warning."""
-NO_PLACE = "every range is closed, or is a pool"
-OVERHEAD, MTU_MIN, MTU_MAX = 80, 1_280, 1_420
 NO_PLACE = "every range is closed, or is a pool"
 
 
@@ -59,8 +57,11 @@ class TunnelKeeper:
         self.problem = ""
         """Why there is none."""
         self._has_routes = host.config.routes != "off"
-        self._wanted, self._paths = WantedTunnels(), Paths()
-        self._prefixes: dict[str, set[Cidr]] = {}
+        self._wanted, self._paths = WantedTunnels(is_known=False), Paths()
+        self._owners: dict[Cidr, str] = {}
+        """Prefix → the other host that has it. A thread reads this, so it changes only with the lock."""
+        self._moved: dict[Cidr, str] = {}
+        """The changes of that which wait for the lock. "" stands for no other host."""
         self._device: wireguard.Device | None = None
         self._key = b""
         self._peers = Peers()
@@ -76,21 +77,41 @@ class TunnelKeeper:
 
     @property
     def mtu(self) -> int:
-        return min(max(self._paths.mtu - OVERHEAD, MTU_MIN), MTU_MAX)
+        return mtu_inside(self._paths.mtu)
 
-    async def follow(self, wanted: WantedTunnels, others: Sequence[PrefixOwner], paths: Paths) -> None:
+    async def follow(self, wanted: WantedTunnels, paths: Paths) -> None:
         """Make the interface fit before the routes do. What fails is in `problem`, and is tried again."""
         before, self._wanted, self._paths = self._wanted, wanted, paths
         if wanted.switch:
-            self._is_clean, self._prefixes = False, {}
-            for prefix, name, _ in others:
-                self._prefixes.setdefault(name, set()).add(prefix)
+            self._is_clean = False
+        if wanted.state != before.state:
+            logger.info("the tunnels are %s", "being tried" if wanted.state == "trying" else wanted.state)
         self._since_s = {host.name: self._since_s.get(host.name, now_s()) for host in wanted.hosts}
         if not self._is_clean:
             await self._keep()
             self._looks.cancel()
         if wanted.places != before.places:
             self._leasing.cancel()
+
+    def move(self, moved: Mapping[Cidr, str]) -> None:
+        """Take the prefixes that have another host now, or none."""
+        self._moved.update(moved)
+
+    async def follow_prefixes(self) -> None:
+        """Give the peers their prefixes before the routes lead there."""
+        if self._moved and not self._is_clean:
+            await self._keep()
+        elif not self._changing.locked():
+            self._take_moved()
+
+    def _take_moved(self) -> None:
+        for prefix, host in self._moved.items():
+            if host:
+                self._owners[prefix] = host
+            else:
+                self._owners.pop(prefix, None)
+        self._peers.moved.update(self._moved if self.index else ())
+        self._moved = {}
 
     async def keep_looking(self) -> None:
         """Read the interface again and again while there are tunnels, until cancelled."""
@@ -122,9 +143,12 @@ class TunnelKeeper:
     async def _keep(self) -> None:
         async with self._changing:
             wanted, index = self._wanted, self.index
+            self._take_moved()
             is_due = trio.current_time() >= self._read_s + self._pause_s()
             if is_due:
                 self._read_s = trio.current_time()
+            if not wanted.is_known:
+                return
             if wanted.switch and self._has_routes:
                 await trio.to_thread.run_sync(self._keep_interface, is_due)
             else:
@@ -159,12 +183,12 @@ class TunnelKeeper:
 
     def _keep_interface(self, is_due: bool) -> None:
         """Blocks. Unless `is_due`, what was read last still counts, and what has failed is not tried again."""
-        if why := against_tunnels(self._host.config.routes, insecure=self._host.config.insecure):
-            self.problem = f"it runs with {why.partition(',')[0]}"
-            return
         if self.problem and not is_due:
             return
         try:
+            if why := against_tunnels(self._host.config.routes, insecure=self._host.config.insecure):
+                self.remove()  # an earlier run may have had one, and its address is about to be released
+                raise OSError(f"it runs with {why.partition(',')[0]}")
             with Netlink() as netlink:
                 self._change_interface(netlink, is_due)
             self.problem = ""
@@ -193,7 +217,7 @@ class TunnelKeeper:
         if not link.is_running or link.mtu != self.mtu:
             bring_up(netlink, self.index, self.mtu)
         hosts, endpoints = self._wanted.hosts, self._paths.endpoints
-        if changes := self._peers.changes(self._key, hosts, self._prefixes, endpoints, now_s()):
+        if changes := self._peers.changes(self._key, hosts, self._owners, endpoints, now_s()):
             self._device.change(changes)
 
     async def _tell(self, wanted: WantedTunnels) -> None:
@@ -217,7 +241,7 @@ class TunnelKeeper:
         """Say why there is no tunnel to a host, or return ""."""
         contact = self._peers.contacts.get(self._peers.keys.get(host.name, b""))
         if host.tunnel and not host.tunnel.port:
-            return "it runs with --routes off, and takes no part"
+            return NO_PART
         if contact is not None and not contact.is_silent(now_s()):
             return ""
         if host.tunnel and host.tunnel.problem:
@@ -246,7 +270,7 @@ class TunnelKeeper:
         if self.index:
             self._read_s = trio.current_time() - LOOK_S
             await self._keep()
-        without_routes = "it runs with --routes off, and takes no part" * (not self._has_routes)
+        without_routes = "" if self._has_routes else NO_PART
         return TunnelsReport(
             state=self._wanted.state,
             interface=self.name if self.index else "",
@@ -270,9 +294,11 @@ class TunnelKeeper:
         )
 
     def metrics(self) -> Iterator[Metric]:
+        if not self._has_routes:  # it does not follow the switch
+            return
         is_on = self._wanted.state == "on"
         yield GaugeMetricFamily("ringipam_tunnels", "1 if the ring has tunnels.", int(is_on))
-        silent = sum(host.is_reachable for host in self._silent()) if is_on and self._has_routes else 0
+        silent = sum(host.is_reachable for host in self._silent()) if is_on else 0
         up = sum(not self._why_not(host) for host in self._wanted.hosts)
         hosts = GaugeMetricFamily("ringipam_tunnel_hosts", "Other hosts by their tunnel.", labels=["state"])
         hosts.add_metric(["up"], up)

@@ -23,6 +23,7 @@ from ringipam.features.setup.files import Record, Step
 from ringipam.features.setup.paths import AGAIN_S, Path
 from ringipam.kernel import wireguard
 from ringipam.model.config import PORT_DEFAULT
+from ringipam.model.paths import NO_PART
 from ringipam.terminal.programs import find_program
 from ringipam.terminal.progress import waits_for
 
@@ -133,6 +134,6 @@ def check_handshakes(daemon: Client) -> list[Path]:
 def _path(host: str, problem: str, own_problem: str) -> Path:
     if own_problem:
         return Path(host, "failed", f"this host has no tunnel: {own_problem}")
-    if "--routes off" in problem:
+    if problem == NO_PART:
         return Path(host, "not tested", problem)
     return Path(host, "failed", f"no tunnel leads there: {problem}") if problem else Path(host, "ok")

@@ -71,7 +71,9 @@ def test_the_option_in_a_running_ring_changes_nothing_and_warns() -> None:
 def test_they_are_on_once_all_hosts_with_routes_have_shaken_hands_and_off_on_request() -> None:
     world = ring(h3={"routes": "off"})
 
-    assert switch_on(world, h1={}, h2={})["changed"]
+    answer = switch_on(world, h1={}, h2={})
+    assert answer["changed"]
+    assert answer["warnings"] == ["nothing is encrypted to or from containers on h3, because of --routes off"]
     assert states(world) == {"on"}
     assert not ask(world, "h2", ON)["changed"]
     assert [ask(world, "h2", OFF)["changed"] for _ in range(2)] == [True, False]
@@ -82,7 +84,7 @@ def test_they_are_on_once_all_hosts_with_routes_have_shaken_hands_and_off_on_req
     ("third", "named"),
     [
         ({"h3": {"silent": ("h2",)}}, "h3 has no handshake with h2 (open UDP port 6783"),
-        ({"h3": {"key": b"", "problem": "the kernel has no WireGuard"}}, "h3 has no tunnel, as the kernel"),
+        ({"h3": {"key": b"", "problem": "the kernel has no WireGuard"}}, "h3 has no tunnel (the kernel"),
         ({}, "no answer from h3"),
     ],
 )
@@ -110,7 +112,7 @@ def test_a_host_of_release_0_4_is_named_before_anything_is_written() -> None:
     world = with_old_host("0.4")
 
     assert "an earlier release runs on h3" in ask(world, "h1", ON).message
-    assert "tunnels/state" not in world.hosts["h1"].disk.durable.documents
+    assert not any(name.startswith("tunnels/") for name in world.hosts["h1"].disk.durable.documents)
 
 
 @pytest.mark.parametrize("settings", [{"insecure": True}, {"routes": "export"}], ids=str)
@@ -133,6 +135,43 @@ def test_only_the_host_that_began_an_attempt_ends_it_after_a_crash() -> None:
     world.run_for(5_000)
 
     assert states(world) == {"off"}
+
+
+def test_a_host_that_ends_its_attempt_late_leaves_the_tunnels_on_and_force_still_tests_the_others() -> None:
+    world = ring()
+    world.ask("h3", SwitchTunnels("on", 30_000))
+    assert states(world) == {"trying"}
+    world.crash("h3")
+    world.run_for(60_000)
+    request = world.ask("h1", SwitchTunnels("on", 10_000, force=True))
+    assert world.run_until(lambda: not request.open, 30_000)
+    assert "no answer from h1, h2" in " ".join(request.answer["warnings"])
+
+    world.restart("h3")
+    world.run_for(10_000)
+
+    assert states(world) == {"on"}
+
+
+def test_a_ring_in_which_no_host_keeps_routes_gets_no_tunnels() -> None:
+    world = ring(**{name: {"routes": "off"} for name in ("h1", "h2", "h3")})
+
+    assert "all hosts run with --routes off" in ask(world, "h1", ON).message
+    assert states(world) == {"off"}
+
+
+def test_a_new_host_does_not_take_the_tunnels_for_off_before_it_has_heard_of_them() -> None:
+    world = ring(checked=False, **{name: {"tunnels": True} for name in ("h1", "h2", "h3")})
+    host, seen = world.add_host("h4", "observer", ["h1:6783"]), set()
+    if not host.up:
+        host.start()
+
+    for _ in range(600):
+        world.run_for(1)
+        wanted = ask(world, "h4", FindRoutes()).tunnels
+        seen.add(wanted.state if wanted.is_known else "unknown")
+
+    assert seen == {"unknown", "on"}
 
 
 def test_only_the_daemon_ends_the_lease_of_the_tunnel() -> None:

@@ -20,6 +20,7 @@ from ringipam.model.lease import (
     STATE,
     STATIC,
     TICKET,
+    TUNNEL,
     VIA,
     check_labels,
     machine_of,
@@ -59,6 +60,9 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
         raise RequestError(f"a service uses the spare address {cells['address']}: claim it on {cells['host']}")
     if class_ == "group" or spare_pool(holder):
         found.note(place, f"{holder} gets its address from the address plan")
+        return
+    if holder == TUNNEL:
+        found.note(place, f"{cells['host'] or 'each host'} leases the address of its tunnel by itself")
         return
     if not holder or class_ not in (*LASTING, STATIC, BLOCK, "container"):
         raise RequestError(f"not the id and class of a lease: {holder[:80]!r}, {class_[:80]!r}")

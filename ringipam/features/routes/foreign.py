@@ -1,0 +1,73 @@
+"""Finds addresses in the cluster's ranges that this host reaches by another route, such as that of an operator.
+
+A route of ours would cut them off, and end the session of an operator who works from there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
+from functools import cache
+
+import trio
+
+from ringipam.api.views import Why
+from ringipam.errors import RingIpamError
+from ringipam.host import Host
+from ringipam.host.strangers import name_servers
+from ringipam.host.upkeep import answer_to
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import reaches_elsewhere
+from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
+from ringipam.model.address import Cidr, address_text
+
+FOREIGN_MAX, ASKED_MAX, NAMED_MAX = 512, 64, 5
+"""How many addresses routes leave out, how many are looked up at once, and how many a warning names."""
+
+
+class Foreign:
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.addresses: dict[int, None] = {}
+        """They stay here until a restart, as the operator may come again."""
+        self._containers: set[int] = set()
+        """Addresses that would be among them, but are leased."""
+
+    async def look(self, ranges: Collection[Cidr], gateways: Iterable[int], near: Callable[[], Iterable[Cidr]]) -> bool:
+        """Return whether there are new ones. `near` returns the networks of the hosts. Raises OSError."""
+        known, netlink, near = len(self.addresses), self._host.table.netlink, cache(near)
+        with Netlink(NETLINK_SOCK_DIAG) as sockets:
+            servers = set(name_servers())
+            used = connected_addresses(sockets).union(gateways, servers)
+        found = {
+            address
+            for address in used - self.addresses.keys()
+            if any(address in one.range and reaches_elsewhere(netlink, address, one) for one in ranges)
+            and not any(address in network.range for network in near())
+        }
+        self._containers &= found
+        if found <= self._containers:
+            return False
+        limit = trio.CapacityLimiter(ASKED_MAX)
+
+        async def note(address: int) -> None:
+            with suppress(RingIpamError):
+                async with limit:
+                    answer = await answer_to(self._host.node, Why(address))
+                # A host that does not answer may have a container that is the name server.
+                if answer.leases or (answer.missing and address in servers):
+                    self._containers.add(address)
+                    return
+            self.addresses[address] = None
+
+        async with trio.open_nursery() as nursery:
+            for address in sorted(found - self._containers)[: FOREIGN_MAX - known]:
+                nursery.start_soon(note, address)
+        return len(self.addresses) > known
+
+    def warnings(self) -> Iterator[str]:
+        if named := ", ".join(map(address_text, list(self.addresses)[:NAMED_MAX])):
+            yield (
+                f"this host talks to {named}, which lies in the cluster's ranges and is no container: routes leave"
+                " that out until a restart. Unless you have, exclude its network on all hosts, or choose another range"
+            )

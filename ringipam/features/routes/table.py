@@ -1,0 +1,172 @@
+"""Keeps our routes in the kernel's table as they are wanted. It remembers the table, and touches only what changes."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Container, Iterable
+from typing import TypeVar
+
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import BACKSTOP, PROTOCOL, Route, delete_route, each_route, put_route, routes
+from ringipam.model.address import TICKETS, Cidr
+
+T = TypeVar("T")
+BATCH = 32
+"""After so many routes, waiting requests get their turn."""
+
+
+async def paced(items: Iterable[T], pause: Callable[[], Awaitable[None]]) -> AsyncIterator[T]:
+    for count, item in enumerate(items, 1):
+        yield item
+        if not count % BATCH:
+            await pause()
+
+
+class RouteTable:
+    def __init__(self, netlink: Netlink, pause: Callable[[], Awaitable[None]], is_alone: Callable[[], bool]) -> None:
+        """`is_alone` tells whether no other daemon runs on this host."""
+        self._netlink, self._pause, self._is_alone = netlink, pause, is_alone
+        self._wanted: dict[Cidr, Route | None] = {}
+        self._tunnelled: set[Cidr] = set()
+        self._there: dict[Cidr, Route] = {}
+        self._backstops: dict[Cidr, Route] = {}
+        self._open: set[Cidr] = set()
+        """The prefixes whose routes may not be as they are wanted."""
+        self.is_stale = True
+        """Whether the kernel's table must be read."""
+        self.devices: set[int] = set()
+        """Of our routes. If a device goes down or loses an address, the kernel deletes routes and does not say so."""
+        self.kept: set[Cidr] = set()
+        """Prefixes whose routes this process has needed. Others may be those of another daemon on this host."""
+        self.refused: dict[Cidr, str] = {}
+        """Prefixes whose route the kernel refuses, and why."""
+        self.is_unfinished = False
+        """Whether a route is missing, or one is left that may be another daemon's."""
+
+    def want(self, prefix: Cidr, route: Route | None, *, is_tunnelled: bool = False) -> None:
+        """With None, no route is known. The kernel then keeps its own, which may be the one from before a restart."""
+        self._wanted[prefix] = route
+        (self._tunnelled.add if is_tunnelled else self._tunnelled.discard)(prefix)
+        self._open.add(prefix)
+
+    def unwant(self, prefix: Cidr) -> None:
+        self._wanted.pop(prefix, None)
+        self._tunnelled.discard(prefix)
+        self._open.add(prefix)
+
+    def note(self, is_added: bool, route: Route) -> bool:
+        """Take a change that others have made. Returns whether it is one of a route with our protocol number."""
+        if route.protocol != PROTOCOL:
+            return False
+        known = self._backstops if route.metric == BACKSTOP else self._there
+        if is_added:
+            known[route.destination] = route
+            self.devices.add(route.device)
+        else:
+            known.pop(route.destination, None)
+        self._open.add(route.destination)
+        return True
+
+    async def settle(
+        self, ranges: Collection[Cidr], spared: Container[Cidr], stays: Callable[[Cidr], bool], *, is_exported: bool
+    ) -> bool:
+        """Make the routes within `ranges` fit, apart from those `spared`. Returns whether it has changed any.
+
+        A route that is not wanted `stays` for now if that says so. Raises OSError.
+        """
+        try:
+            if self.is_stale:
+                await self._read()
+            return await self._settle(ranges, spared, stays, is_exported)
+        except OSError:
+            self.is_stale = True
+            raise
+
+    async def _settle(
+        self, ranges: Collection[Cidr], spared: Container[Cidr], stays: Callable[[Cidr], bool], is_exported: bool
+    ) -> bool:
+        missing: list[Route] = []
+        unneeded: list[Cidr] = []
+        bare: list[Route] = []
+        taken, self._open = self._open, set()
+        async for prefix in paced(taken, self._pause):
+            self.refused.pop(prefix, None)
+            if prefix in spared:
+                continue
+            if prefix in self._wanted:
+                self.kept.add(prefix)
+                missing += self._missing(prefix)
+                bare += [self._backstops[prefix]] if prefix in self._backstops and prefix not in self._tunnelled else []
+            elif self._has(prefix) and _is_within(prefix, ranges):
+                unneeded.append(prefix)
+            else:
+                self.kept.discard(prefix)
+        foreign = set(unneeded) - self.kept
+        foreign = foreign if foreign and not self._is_alone() else set()
+        # OSPFv2 names a prefix by its first or last address. A routing daemon drops a new one whose name is taken.
+        ends = {end for route in missing for end in _ends(route.destination)} if is_exported else set()
+        in_the_way = {one for one in unneeded if ends and one not in foreign and not ends.isdisjoint(_ends(one))}
+        gone = {one for one in unneeded if one not in foreign and one not in in_the_way and not stays(one)}
+        self._open.update(set(unneeded) - in_the_way - gone)
+        await self._remove(in_the_way)
+        await self._add(missing)
+        await self._remove(gone)
+        async for route in paced(bare, self._pause):
+            self._delete(route)
+        self.is_unfinished = bool(foreign or self.refused)
+        return bool(missing or in_the_way or gone or bare)
+
+    def remove_kept(self, spared: Container[Cidr]) -> None:
+        """Remove the routes that this process has set. Raises OSError."""
+        for route in routes(self._netlink):
+            if route.destination in self.kept and route.destination not in spared:
+                delete_route(self._netlink, route)
+
+    async def _read(self) -> None:
+        found = each_route(self._netlink)
+        self._there, self._backstops, self.devices, self.is_stale = {}, {}, set(), False
+        self._open.update(self._wanted, self.kept)
+        async for route in paced(found, self._pause):
+            self.note(True, route)
+
+    def _has(self, prefix: Cidr) -> bool:
+        return prefix in self._there or prefix in self._backstops
+
+    def _missing(self, prefix: Cidr) -> list[Route]:
+        route = self._wanted[prefix]
+        found = [route] if route is not None and self._there.get(prefix) != route else []
+        if prefix in self._tunnelled and prefix not in self._backstops:
+            found.append(Route(prefix, metric=BACKSTOP))
+        return found
+
+    async def _add(self, missing: list[Route]) -> None:
+        """The longest prefixes come first, as a shorter one would take their packets meanwhile."""
+        async for route in paced(sorted(missing, key=lambda route: -route.destination.prefix_len), self._pause):
+            prefix = route.destination
+            try:
+                put_route(self._netlink, route, is_tunnelled=prefix in self._tunnelled)
+            except OSError as error:
+                self.refused[prefix] = f"the kernel refuses it: {error.strerror}"
+                self._open.add(prefix)
+            else:
+                (self._backstops if route.metric == BACKSTOP else self._there)[prefix] = route
+                self.devices.add(route.device)
+
+    async def _remove(self, prefixes: Iterable[Cidr]) -> None:
+        """The shortest prefixes go first, for the same reason."""
+        async for prefix in paced(sorted(prefixes, key=lambda prefix: prefix.prefix_len), self._pause):
+            for route in filter(None, (self._there.get(prefix), self._backstops.get(prefix))):
+                self._delete(route)
+            self.kept.discard(prefix)
+
+    def _delete(self, route: Route) -> None:
+        delete_route(self._netlink, route)
+        (self._backstops if route.metric == BACKSTOP else self._there).pop(route.destination, None)
+
+
+def _is_within(prefix: Cidr, ranges: Iterable[Cidr]) -> bool:
+    is_ticket = prefix.size == 1 and prefix.start in TICKETS.range  # a range such as fd00::/8 contains the tickets
+    return not is_ticket and any(prefix.start in one.range for one in ranges)
+
+
+def _ends(prefix: Cidr) -> tuple[int, int]:
+    return prefix.start, prefix.range.end - 1

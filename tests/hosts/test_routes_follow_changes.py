@@ -1,0 +1,95 @@
+"""Routes that follow each change lead every address where routes that are made anew lead it."""
+
+from __future__ import annotations
+
+import os
+import random
+from collections.abc import Iterator
+
+import pytest
+from support.following import Follower, key_of
+from support.peers import B, C
+from support.solo import ME, Solo
+
+from ringipam.core.ownership.possession import RECENT_MAX
+from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.gossip import Rumour
+from ringipam.core.wire.members import Health, Member
+from ringipam.features.routes.requests import FindRoutes
+from ringipam.features.routes.rules import NextHops
+from ringipam.kernel.links import add_veth, index_of, set_up
+from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import NetworkChanges, Route, delete_route, put_route, routes, way_to
+from ringipam.model.address import Cidr, Range, parse_cidr
+
+pytestmark = [pytest.mark.root, pytest.mark.feature("routes")]
+
+RANGE = parse_cidr("10.0.0.0/26")
+FORMER_C = "c.00000000c0c0"
+"""An earlier peer of the host c."""
+
+
+@pytest.fixture
+def host() -> Iterator[str]:
+    """A network namespace with an interface for each of the hosts b and c."""
+    add_namespace(name := f"ri{os.getpid()}-follow")
+    with inside(name, Netlink) as netlink:
+        add_veth(netlink, "b", "c", name)
+        for link in "lo", "b", "c":
+            set_up(netlink, link)
+    yield name
+    remove_namespace(name)
+
+
+def span(chance: random.Random) -> Range:
+    start = chance.randrange(RANGE.start + 1, RANGE.range.end)
+    return Range(start, min(start + chance.choice([1, 3, 8, 40]), RANGE.range.end))
+
+
+def news(chance: random.Random, number: int) -> Rumour:
+    """Addresses get another owner, or a host has other strays, next hops or health."""
+    if chance.random() < 0.7:
+        return Rumour(number, (Segment(*span(chance), Claim(0, number, chance.choice([B, C, FORMER_C, ME]), B)),), ())
+    peer = chance.choice([B, C])
+    member = Member(peer, f"{peer}:1", number, chance.choice([Health.ALIVE, Health.ALIVE, Health.DEAD]), ())
+    return Rumour(number, (), (member._replace(strays=(span(chance),)[: chance.randrange(2)], next_hops=(number,)),))
+
+
+def made_anew(solo: Solo) -> dict[Cidr, str]:
+    """Return prefix → host from a part that has seen no change."""
+    NextHops(solo.peer.state, solo.peer.disputes).verbs()[FindRoutes](0, FindRoutes())
+    solo.ask(FindRoutes())  # carries out the effects
+    return {one.prefix: one.host for one in solo.structs[0].others}
+
+
+def looked_up(table: dict[Cidr, object], address: int) -> object:
+    matching = [prefix for prefix in table if address in prefix.range]
+    return table[max(matching, key=lambda prefix: prefix.prefix_len)] if matching else None
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_kernel_and_the_tunnel_forward_each_address_as_after_a_full_comparison(host: str, seed: int) -> None:
+    chance, solo = random.Random(seed), Solo(str(RANGE))
+    solo.link(B)
+    with inside(host, Netlink) as own, inside(host, Netlink) as other, inside(host, NetworkChanges) as changes:
+        devices = {name: index_of(own, name) for name in "bc"}
+        follower, number = Follower(solo, own, devices), 10
+        for _ in range(40):
+            for _ in range(chance.choices([1, 5, 2 * RECENT_MAX], [30, 10, 1])[0]):
+                solo.receive(B, news(chance, number := number + 1))
+            if chance.random() < 0.2 and (there := routes(other)):
+                delete_route(other, chance.choice(there))
+            if chance.random() < 0.2:
+                put_route(other, Route(Cidr(span(chance).start, 32), devices["b"]))
+            for is_added, route in notices.routes if (notices := changes.read(own)) else ():
+                follower.table.note(is_added, route)
+
+            follower.follow()
+
+            wanted = made_anew(solo)
+            keys = {prefix: key for key, peer in follower.peers.there.items() for prefix in peer.allowed}
+            assert keys == {prefix: key_of(name) for prefix, name in wanted.items()}
+            for address in range(RANGE.start + 1, RANGE.range.end):
+                way = way_to(own, address)
+                assert (way and way.device) == devices.get(looked_up(wanted, address))
