@@ -256,6 +256,7 @@ class AsyncMethods:
         """Remove a network, with the pool of its name.
 
         It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
+        The error has `only_gateways` if only gateways of Docker are left. Their release takes a moment.
 
         :param name: The name of the network."""
 
@@ -646,6 +647,7 @@ class BlockingMethods:
         """Remove a network, with the pool of its name.
 
         It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
+        The error has `only_gateways` if only gateways of Docker are left. Their release takes a moment.
 
         :param name: The name of the network."""
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from argparse import Namespace
 
+from ringipam.errors import InUseError
 from ringipam.model.address import parse_subnet
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import DAEMON, Commands, add_command, add_group, argument, checked, client
@@ -14,6 +16,8 @@ CREATE = (
     " host; other containers do neither. It can be repeated."
 )
 REMOVE = "It refuses while a container, or a network of Docker or Podman, has an address there."
+GATEWAYS_S, PAUSE_S = 10.0, 0.25
+"""How long `remove` waits for gateways. A daemon releases one a second or more after `docker network rm`."""
 
 
 def add_commands(commands: Commands) -> None:
@@ -71,7 +75,16 @@ def _list(options: Namespace) -> None:
 
 
 def _remove(options: Namespace) -> None:
-    done = client(options).remove_network(options.name)
+    daemon, end_s = client(options), time.monotonic() + GATEWAYS_S
+    done = None
+    while done is None:
+        try:
+            done = daemon.remove_network(options.name)
+        except InUseError as error:
+            if not error.details.get("only_gateways") or time.monotonic() > end_s:
+                raise
+            progress.waits_for("the release of Docker's gateways")
+            time.sleep(PAUSE_S)
     print_answer(options, done, f"removed the network {done['network']['name']}")
     for text in () if options.json else done["warnings"]:
         warn(f"warning: {text}")

@@ -9,7 +9,7 @@ from ringipam.api.request import Answer, Ask, Outer, Report, Request, about, ser
 from ringipam.errors import InUseError, NotReadyError, RequestError
 from ringipam.model import address
 from ringipam.model.address import Cidr, Range, parse_subnet
-from ringipam.model.lease import LeaseFilter, holder_text, is_cni_gateway
+from ringipam.model.lease import LeaseFilter, holder_text, is_cni_gateway, is_gateway_id
 from ringipam.model.names import check_name, names_text
 from ringipam.model.networks import NETWORK, TAG, Network, Networks
 from ringipam.model.plan import POOLS_MAX, TABLES, Plan, Table
@@ -105,6 +105,7 @@ class RemoveNetwork(Request[ChangedNetworkReport], frozen=True):
     """Remove a network, with the pool of its name.
 
     It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
+    The error has `only_gateways` if only gateways of Docker are left. Their release takes a moment.
     """
 
     name: Name
@@ -117,6 +118,12 @@ class RemoveNetwork(Request[ChangedNetworkReport], frozen=True):
             assert isinstance(found, LeaseList)
             if leases := [lease for lease in found.leases if not is_cni_gateway(lease)]:
                 users = names_text([f"{holder_text(lease)} on {lease.host}" for lease in leases], NAMED_MAX)
+                if all(is_gateway_id(lease.id) for lease in leases):
+                    raise InUseError(
+                        f"the network {self.name} still has {users}: remove its network of Docker there. If that is"
+                        f" gone already, run `ringipam release {leases[0].id}` there",
+                        only_gateways=True,
+                    )
                 raise InUseError(
                     f"the network {self.name} still has {users}: first remove its containers, and its networks of"
                     " Docker and Podman on each host"
