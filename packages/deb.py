@@ -50,7 +50,8 @@ Architecture: {{architecture}}
 Maintainer: The ringipam project
 Installed-Size: {{size_kb}}
 Depends: python3 (>= 3.{PYTHONS[0]}), python3 (<< 3.{PYTHONS[-1] + 1}), libc6 (>= {GLIBC}), libgcc-s1, passwd
-Suggests: containernetworking-plugins, dnsmasq-base, iptables, nftables, wireguard-go
+Recommends: nftables
+Suggests: containernetworking-plugins, dnsmasq-base, iptables, wireguard-go
 Section: net
 Priority: optional
 Description: distributed IP address manager for containers
