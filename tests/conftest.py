@@ -35,6 +35,7 @@ BEYOND_CI = (
     *("hosts/test_hosts_removed.py", "hosts/test_hosts_without_memory.py", "hosts/test_recovery.py"),
     "features/machines/test_dhcp_after_lost_data.py",
     "hosts/test_tunnels_switch.py::test_status_and_the_metrics",
+    *("features/networks/test_application_on_two_hosts.py", "features/networks/test_networks_of_podman_5.py"),
 )
 """The long tests of these do not fit into the 40 minutes of CI on a slow machine."""
 IN_CI = (

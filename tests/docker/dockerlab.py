@@ -137,6 +137,8 @@ class Host:
         self.directory.mkdir()
         self.options: tuple[str, ...] = ()
         """Additional options of the ringipam daemon."""
+        self.source = Path(__file__).parents[2]
+        """Where the daemon's package is. An earlier release has another place."""
         self._first: subprocess.Popen[bytes] | None = None
         self._pid = 0
         self._docker: subprocess.Popen[bytes] | None = None
@@ -304,7 +306,7 @@ class Host:
             processes=False,
         )
         # Entering a mount namespace changes the working directory, from which the package would be imported.
-        environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
+        environment = {**os.environ, "PYTHONPATH": str(self.source)}
         with (self.directory / f"{name}.log").open("ab") as log:
             return subprocess.Popen(command, stdout=log, stderr=log, env=environment)
 
