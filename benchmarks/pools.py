@@ -65,7 +65,7 @@ def _make_pools(host: Host, count: int, *, as_networks: bool) -> list[str]:
     else:
         plan = host.directory / "plan.toml"
         plan.write_text("".join(f'[pool.{name}]\ncidr = "{subnet}"\n' for name, subnet in subnets.items()))
-        host.cli("apply", str(plan))
+        host.cli("apply", str(plan), "--yes")
     return list(subnets)
 
 

@@ -306,6 +306,19 @@ def test_a_host_with_routes_off_takes_no_part(shrinking: Sequence[TunnelHost], n
     assert "tunnel" not in first.warnings() + host.warnings()
 
 
+def test_a_host_that_may_have_no_tunnel_frees_no_address_that_is_on_its_interface(tmp_path: Path) -> None:
+    with tunnel_lab(tmp_path, 1) as lab:
+        (host,) = lab.hosts
+        found_ring(lab.hosts, "--tunnels")
+        await_tunnels(lab.hosts)
+        host.stop()
+
+        host.launch("--routes", "export")
+
+        until("the leases end", lambda: not host.view("leases")["leases"], WAIT_S)
+        assert INTERFACE not in host.run("ip link")
+
+
 def test_routes_remove_leaves_no_interface_rule_or_process(shrinking: Sequence[TunnelHost]) -> None:
     host = shrinking[3]
     host.stop()

@@ -75,6 +75,16 @@ def test_a_taken_address_stops_everything_unless_it_is_left_out(launch: Launch, 
     assert {lease.id for lease in client.leases()} == {"other", "printer1", "machine:nas1", "machine:build1"}
 
 
+def test_the_address_of_a_tunnel_is_left_to_its_host(launch: Launch, run: Run, tmp_path: Path) -> None:
+    _, first = launch()
+    first.claim("renamed", "10.41.0.9/24")
+    (path := tmp_path / "leases.csv").write_text(run("list", "--csv").out.replace("renamed", "gateway:tunnel"))
+    _, second = launch(directory="anew")
+
+    assert "h1 leases the address of its tunnel by itself" in run("import", path, "--yes").out
+    assert not second.leases()
+
+
 @pytest.mark.parametrize("kind", ["csv", "xlsx"])
 def test_a_list_is_read_again_and_has_no_formula(launch: Launch, run: Run, tmp_path: Path, kind: str) -> None:
     _, first = launch()
