@@ -183,6 +183,10 @@ class NamesDict(TypedDict):
     """Where it answers, as HOST:PORT."""
     records: list[DnsRecordDict]
     """Sorted by name."""
+    only_local_servers: list[str]
+    """The host's name servers, if all run on the host. It then gets no outside names from ours."""
+    docker_api: str | None
+    """The socket at which the daemon reads Docker's names, if it does."""
 
 
 class DrainedDict(TypedDict):

@@ -767,6 +767,7 @@ class Config(legacy.Config):
         dns: bool = False,
         dns_domain: str = "ringipam.internal",
         dns_listen: str | Address = "169.254.53.53:53",
+        dns_upstream: tuple[str, ...] = (),
         kubernetes_peers: bool = False,
         kubernetes_remove_deleted: bool = False,
         kubernetes_account: str | PathLike[str] = ...,
@@ -827,6 +828,8 @@ class Config(legacy.Config):
         :param dns_domain: Daemon: the domain of these names.
         :param dns_listen: Daemon: ADDRESS or ADDRESS:PORT of its name server. An address of 169.254.0.0/16 is put on
             `lo`.
+        :param dns_upstream: Daemon: ADDRESS or ADDRESS:PORT of the name servers for all other names. Default: those
+            that the containers had before.
         :param kubernetes_peers: Daemon: dial the InternalIP of Kubernetes' Nodes, on the port of `listen`. It needs
             `init` with `seed=…` or `observer`.
         :param kubernetes_remove_deleted: Daemon: remove the peers of deleted Nodes. This is your word that the machine

@@ -121,6 +121,8 @@ def _other_options() -> Iterator[Argument]:
         ("--config", "FILE", "a TOML file with these options; the command line takes precedence"),
     ):
         yield argument(name, metavar, text)
+    upstream = "with --dns: a name server for all other names; can be repeated (default: those that containers had)"
+    yield argument("--dns-upstream", "ADDRESS[:PORT]", upstream, action="append")
     never = "never allocated, but can be claimed; give it on every host, and after the PEERs"
     yield argument("--exclude", "ADDRESS|CIDR", never, nargs="+", action="extend")
     tag = "a tag of this host, as pools can be for certain tags; can be repeated"
@@ -192,6 +194,6 @@ def likely_slips(config: Config, words: Sequence[str]) -> Iterator[str]:
     if words[last] == "--exclude" and len(words) > last + 2 and "/" not in words[-1] and not config.peers:
         yield f"{words[-1]} is excluded, and is no PEER: name other hosts before --exclude, or each forms its own ring"
     if not config.dns and any(word.startswith("--dns-") for word in words):
-        yield "--dns-domain and --dns-listen do nothing without --dns"
+        yield "--dns-domain, --dns-listen and --dns-upstream do nothing without --dns"
     for name in sorted(config.commands.keys() & {one.name for one in fields(config)}):
         yield f"{name} stands below [commands], so it is a command and no setting: move it above that line"

@@ -38,6 +38,7 @@ PORT_DEFAULT = 6783
 PORT_MAX = 65535
 RANGES_MAX = 64
 DOMAIN_MAX = 128
+DNS_UPSTREAM_MAX = 3
 SOCKET_VARIABLE = "RINGIPAM_SOCKET"
 SYSTEM_SOCKET = Path("/run/ringipam/ringipam.sock")
 SYSTEM_DATA = Path("/var/lib/ringipam")
@@ -252,6 +253,8 @@ class Config:
     :param dns: Daemon: serve the names of containers by DNS.
     :param dns_domain: Daemon: the domain of these names.
     :param dns_listen: Daemon: ADDRESS or ADDRESS:PORT of its name server. An address of 169.254.0.0/16 is put on `lo`.
+    :param dns_upstream: Daemon: ADDRESS or ADDRESS:PORT of the name servers for all other names. Default: those that
+        the containers had before.
     :param kubernetes_peers: Daemon: dial the InternalIP of Kubernetes' Nodes, on the port of `listen`. It needs `init`
         with `seed=…` or `observer`.
     :param kubernetes_remove_deleted: Daemon: remove the peers of deleted Nodes. This is your word that the machine of a
@@ -301,6 +304,7 @@ class Config:
     dns: bool = field(default=False, kw_only=True)
     dns_domain: str = field(default="ringipam.internal", kw_only=True)
     dns_listen: str = field(default=f"{DNS_ADDRESS}:53", kw_only=True)
+    dns_upstream: tuple[str, ...] = field(default=(), kw_only=True)
     kubernetes_peers: bool = field(default=False, kw_only=True)
     kubernetes_remove_deleted: bool = field(default=False, kw_only=True)
     kubernetes_account: Path = field(default=KUBERNETES_ACCOUNT, kw_only=True)
@@ -330,7 +334,7 @@ class Config:
             peer_endpoint(peer)
         _check_commands(self.commands)
         self._check_endpoints()
-        _ = self.socket_permissions, self.watched, self.domain, self.dns_endpoint
+        _ = self.socket_permissions, self.watched, self.domain, self.dns_endpoint, self.dns_upstream_endpoints
         parse_init(self.init, self.peers)
         if self.on_restart not in ("trust", "verify"):
             raise RequestError(f"--on-restart takes trust or verify, not {self.on_restart!r}")
@@ -480,6 +484,15 @@ class Config:
         raise RequestError(f"--dns-listen is one address of this host, with or without a port, not {self.dns_listen!r}")
 
     @property
+    def dns_upstream_endpoints(self) -> tuple[tuple[str, int], ...]:
+        found = tuple(map(_name_server, self.dns_upstream))
+        if self.dns_endpoint in found:
+            raise RequestError("--dns-upstream names this daemon's own server: give the address of another one")
+        if len(found) > DNS_UPSTREAM_MAX:
+            raise RequestError(f"--dns-upstream takes up to {DNS_UPSTREAM_MAX} servers, not {len(found)}")
+        return found
+
+    @property
     def has_credentials(self) -> bool:
         return bool(self.password_file or self.ca)
 
@@ -489,6 +502,14 @@ class Config:
             return self.listen
         host = "" if self.has_credentials or self.insecure else "127.0.0.1"
         return f"{host}:{PORT_DEFAULT}"
+
+
+def _name_server(text: str) -> tuple[str, int]:
+    with suppress(RequestError):
+        host, port = parse_endpoint(typed(text), 53)
+        if port and not (address := to_address(parse_address(host))).is_unspecified:
+            return str(address), port
+    raise RequestError(f"--dns-upstream is the address of a name server, with or without a port, not {text[:80]!r}")
 
 
 def _check_commands(commands: Mapping[str, str]) -> None:

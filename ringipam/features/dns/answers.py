@@ -1,4 +1,4 @@
-"""Turns a DNS query into its answer, or says that it is one for the upstream servers."""
+"""Decides what a question gets: an answer with our names, or a turn at the upstream servers."""
 
 from __future__ import annotations
 
@@ -7,111 +7,87 @@ import re
 from collections.abc import Sequence
 from enum import Enum
 
-import dns.exception
-import dns.flags
-import dns.message
-import dns.name
-import dns.opcode
-import dns.rdata
-import dns.rrset
-from dns.rcode import Rcode
-from dns.rdataclass import RdataClass
-from dns.rdatatype import RdataType
+from ringipam.features.dns import wire
+from ringipam.features.dns.requests import Lookups
+from ringipam.features.dns.wire import AAAA, ANY, IN, NOERROR, NXDOMAIN, PTR, SOA, A, Question, Reply, record
+from ringipam.model.address import IPV4, Cidr, family_of
 
-from ringipam.features.dns.requests import AllLookups, Lookups
-from ringipam.model.address import IPV4, Cidr, address_text, family_of
-
-TTL_S = 1
-PLAIN_BYTES, EDNS_BYTES, TCP_BYTES = 512, 1_232, 65_535
-"""The largest answers. With EDNS, that is what passes every IPv6 path in one packet."""
-QUERY_BYTES_MAX = 1_024
-RECORD_BYTES_MIN = 14
-TYPES = {4: RdataType.A, 6: RdataType.AAAA}
-BYTE = r"(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
-REVERSE = re.compile(rf"(?<![^.])(({BYTE}\.){{1,4}}in-addr|([0-9a-f]\.){{1,32}}ip6)\.arpa$")
+BYTE = r"(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
+REVERSE = re.compile(rf"(?<![^.])(({BYTE}\.){{1,4}}in-addr|([0-9a-f]\.){{1,32}}ip6)\.arpa\Z")
 
 
 class NoAnswer(Enum):
-    DROP = "not a query"
     FORWARD = "not our name"
+    LATER = "it may be our name, but not all names are known yet"
 
 
 class Answers:
     def __init__(self, domain: str) -> None:
-        self.lookups: AllLookups | None = None
-        """None until the core has answered."""
         self.ranges: Sequence[Cidr] = ()
-        self._domain = domain
-        self._zone = dns.name.from_text(domain)
-        self._start = dns.rdata.from_text("IN", "SOA", f"{domain}. {domain}. 1 3600 600 86400 {TTL_S}")
+        self._domain, self._ending = domain, f".{domain}"
+        self._packed = wire.packed_name(domain)
+        self._start = wire.start_of_authority(self._packed)
 
-    def to(self, packet: bytes, *, over_tcp: bool, seen: Lookups | None = None) -> bytes | NoAnswer:
-        """`seen` has the names for this asker."""
-        if (query := _parsed(packet)) is None:
-            return NoAnswer.DROP
-        response = dns.message.make_response(query, recursion_available=True, our_payload=EDNS_BYTES)
-        size = TCP_BYTES if over_tcp else min(max(query.payload, PLAIN_BYTES), EDNS_BYTES)
-        if query.opcode() != dns.opcode.QUERY:
-            response.set_rcode(Rcode.NOTIMP)
-        elif query.edns > 0:
-            response.set_rcode(Rcode.BADVERS)
-        elif self.lookups is None:
-            response.set_rcode(Rcode.SERVFAIL)
-        elif not self._fill(response, seen or self.lookups, size // RECORD_BYTES_MIN):
-            return NoAnswer.FORWARD
-        return response.to_wire(max_size=size, prefer_truncation=True)
+    def to(self, query: bytes, seen: Lookups | None, *, over_tcp: bool) -> Reply | NoAnswer | bytes:
+        """`seen` has the names for this asker, or is None until the core has answered. Bytes are a whole error."""
+        if int.from_bytes(query[2:4]) & wire.OPCODE:
+            return wire.failure(query, wire.NOTIMP)
+        if (question := wire.read_question(query)) is None:
+            return wire.failure(query, wire.FORMERR)
+        if question.edns_version:
+            return Reply(question, wire.BADVERS, [])
+        name = question.name
+        if name.endswith(self._ending) or name == self._domain:
+            return self._in_domain(question, seen, over_tcp)
+        if name.endswith(".arpa") and (match := REVERSE.search(name)):
+            return self._reverse(question, seen, _reversed(match[0]), is_exact=match.start() == 0)
+        # With a dot, a container could pose as any host of the internet. One called `app` is no top-level domain.
+        if name and "." not in name and question.kind in (A, AAAA) and question.class_ == IN:
+            if seen is not None and (addresses := _shuffled(seen, name)):
+                return Reply(question, NOERROR, wire.address_records(addresses, question.kind), over_tcp=over_tcp)
+            if seen is None or not seen.is_complete:
+                return NoAnswer.LATER
+        return NoAnswer.FORWARD
 
-    def _fill(self, response: dns.message.Message, lookups: Lookups, most: int) -> bool:
-        """Add at most `most` records. Returns False if the name is none of ours."""
-        question = response.question[0]
-        name, zone = question.name.to_text(omit_final_dot=True).lower(), self._zone
-        if match := REVERSE.search(name):
-            block, is_exact = _reversed(match[0]), match.start() == 0
-            if block is None:
-                return False
-            names = sorted(lookups.names(block.start)) if block.size == 1 and is_exact else []
-            if not (names or any(one.range.covers(block.range) for one in self.ranges)):
-                return False
-            found = [(RdataType.PTR, f"{one}.{self._domain}.") for one in names]
-            exists, zone = bool(names) or (block.size > 1 and is_exact), question.name.parent()
-        elif question.name == zone:
-            found, exists = [(RdataType.SOA, self._start.to_text())], True
+    def _in_domain(self, question: Question, seen: Lookups | None, over_tcp: bool) -> Reply | NoAnswer:
+        if seen is None:
+            return NoAnswer.LATER
+        if question.name == self._domain:
+            records, exists = [record(SOA, self._start)] * (question.kind in (SOA, ANY)), True
         else:
-            is_inside = question.name.is_subdomain(zone)
-            may_be_ours = is_inside or "." not in name  # or else a container could pose as any host of the internet
-            addresses = list(lookups.addresses(name.removesuffix(f".{self._domain}"))) if may_be_ours else []
-            if not (addresses or is_inside):
-                return False
-            random.shuffle(addresses)
-            found = [(TYPES[family_of(address)], address_text(address)) for address in addresses]
-            exists, zone = bool(addresses), zone if is_inside else question.name
-        wanted = [one for one in found if question.rdtype in (one[0], RdataType.ANY)]
-        # Each record is a set of its own, so that a truncated answer keeps those that fit. Some clients know no TCP.
-        for kind, text in wanted[:most] if question.rdclass == RdataClass.IN else ():
-            record = dns.rdata.from_text(RdataClass.IN, kind, text)
-            response.answer.append(dns.rrset.from_rdata(question.name, TTL_S, record))
-        if not response.answer:  # resolvers take the lifetime of a negative answer from this record (RFC 2308)
-            response.authority.append(dns.rrset.from_rdata(zone, TTL_S, self._start))
-        response.flags |= dns.flags.AA
-        if not exists:  # programs try again after a failure, but believe that there is no such name
-            response.set_rcode(Rcode.NXDOMAIN if lookups.is_complete else Rcode.SERVFAIL)
-        return True
+            name = question.name.removesuffix(self._ending)
+            addresses = _shuffled(seen, name)
+            if not (addresses or seen.is_complete):
+                return NoAnswer.LATER
+            records, exists = wire.address_records(addresses, question.kind), bool(addresses) or seen.has_below(name)
+        if records and question.class_ == IN:
+            return Reply(question, NOERROR, records, over_tcp=over_tcp)
+        return self._empty(question, len(question.section) - wire.QUESTION.size - len(self._packed), exists=exists)
+
+    def _reverse(
+        self, question: Question, seen: Lookups | None, block: Cidr | None, *, is_exact: bool
+    ) -> Reply | NoAnswer:
+        if block is None:
+            return NoAnswer.FORWARD
+        name = seen.name(block.start) if seen is not None and block.size == 1 and is_exact else ""
+        if not name and not any(one.range.covers(block.range) for one in self.ranges):
+            return NoAnswer.FORWARD
+        if not name and (seen is None or not seen.is_complete):
+            return NoAnswer.LATER
+        if name and question.kind in (PTR, ANY) and question.class_ == IN:
+            return Reply(question, NOERROR, [record(PTR, wire.packed_name(name + self._ending))])
+        return self._empty(question, 1 + question.section[0], exists=bool(name) or (block.size > 1 and is_exact))
+
+    def _empty(self, question: Question, zone_at: int, *, exists: bool) -> Reply:
+        """Resolvers take the lifetime of a negative answer from the SOA record (RFC 2308)."""
+        return Reply(question, NOERROR if exists else NXDOMAIN, [], record(SOA, self._start, zone_at))
 
 
-def failure(packet: bytes, code: Rcode) -> bytes:
-    """Return a query as its own answer, with an error. Nothing is parsed, so this is cheap and cannot fail."""
-    flags = dns.flags.QR | dns.flags.RA | (int.from_bytes(packet[2:4]) & dns.flags.RD) | code
-    return packet[:2] + flags.to_bytes(2) + packet[4:]
-
-
-def _parsed(packet: bytes) -> dns.message.Message | None:
-    if len(packet) > QUERY_BYTES_MAX:
-        return None
-    try:
-        query = dns.message.from_wire(packet)
-    except dns.exception.DNSException:
-        return None
-    return query if len(query.question) == 1 and not query.flags & dns.flags.QR else None
+def _shuffled(seen: Lookups, name: str) -> list[int]:
+    addresses = list(seen.addresses(name))
+    if len(addresses) > 1:
+        random.shuffle(addresses)
+    return addresses
 
 
 def _reversed(name: str) -> Cidr | None:

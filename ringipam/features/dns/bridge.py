@@ -22,46 +22,51 @@ from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 
+import msgspec
+
 from ringipam import Client
 from ringipam.client.address import daemon_address
 from ringipam.errors import NotFoundError, RequestError, RingIpamError
-from ringipam.features.dns import dockerd
-from ringipam.features.dns.dockerd import HOLDER, Settings, bridge_of, read_settings
-from ringipam.features.dns.upstream import PORT, RESOLV_CONF, listed
+from ringipam.features.dns import dockerd, resolvers
+from ringipam.features.dns.docker_networks import cut_off, networks_at
+from ringipam.features.dns.docker_note import NOTE, Note, read_note
+from ringipam.features.dns.docker_servers import Facts, choose
+from ringipam.features.dns.dockerd import HOLDER, Settings, bridge_of, copy_of, read_settings
+from ringipam.features.dns.firewall import opening_rule
+from ringipam.features.dns.resolvers import PORT
+from ringipam.features.dns.starting import await_start
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.links import index_of
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import Cidr, address_text, block_length, enclosing, family_of, parse_cidr, parse_interface
 from ringipam.model.closed import open_ranges
-from ringipam.model.config import DNS_ADDRESS, Config, parse_endpoint
+from ringipam.model.config import DNS_ADDRESS, TIMEOUT_S, Config, parse_endpoint
 from ringipam.model.lease import BLOCK, RETURNED_BY, Lease, with_helpers
 from ringipam.node.store.files import replace_file, reporting
-from ringipam.terminal.arguments import confirm
+from ringipam.results import NamesDict
+from ringipam.terminal.arguments import confirm, require_yes
 from ringipam.terminal.output import print_answer, warn
 from ringipam.terminal.progress import waits_for_daemon
 
-KEYS = "bip", "dns", "dns-search"
+LISTS = "dns", "dns-search"
+KEYS = "bip", *LISTS
 OF_THE_BRIDGE = "bip", "bridge", "fixed-cidr", "default-gateway"
 """The settings with which an operator has chosen the addresses of the default bridge."""
-RESOLVED = Path("/run/systemd/resolve/resolv.conf")
-"""Has the servers behind systemd-resolved, whose own address containers cannot reach."""
 RESTART = "restart Docker, which stops its containers: systemctl restart docker"
 RESTART_LIVE = "stop all containers, as live-restore would keep the old bridge. Then: systemctl restart docker"
-ALONE = (
-    "containers with --network host need a second name server for the outside, and none was found: add one to dns in"
-)
 FORMER = "ringipam.former-bip"
 """The label of the lease with the address that the bridge had before."""
 
 
 def connect(options: Namespace) -> None:
     with _daemon(options, "connect-docker") as daemon:
-        server, domain = _server(daemon)
+        served = daemon.dns_names(limit=1, own=True)
+        server, domain = _server(served)
         daemon.prime(options.timeout)
         flags = dockerd.flags()
         path = _path(flags)
         before = read_settings(path)
-        block = bridge_of(before) if _copy_of(path).exists() else None
+        block = bridge_of(before) if copy_of(path).exists() else None
         if block is not None and not any(one.range.covers(block.range) for one in _ranges(daemon)):
             block = None
         _check_free(path, before | {"bip": None} if block else before, flags)
@@ -70,25 +75,53 @@ def connect(options: Namespace) -> None:
         if kept is not None and options.block not in (None, kept.prefix_len):
             raise RequestError(f"Docker has {kept} already: to change that, first run `ringipam dns disconnect-docker`")
         length = kept.prefix_len if kept else options.block or _usual_length(daemon)
+        others = [one for one in before.get("dns") or () if one != server]
+        note = (read_note(path) if block else None) or Note(str(path), others)
+        facts = _facts(served, server, note, others if block else [])
+        choice = choose(facts, wants_second=options.second_server)
+        warnings = choice.warnings + _lacking_names(served, daemon)
         after = before | {
             "bip": before["bip"] if block else f"(a new /{length} of the cluster)",
-            "dns": _first(server, before.get("dns") or _upstream()),
-            "dns-search": _first(domain, before.get("dns-search") or _search_domains()),
+            "dns": choice.servers,
+            "dns-search": _first(domain, before.get("dns-search") or resolvers.search_domains()),
         }
+        if after != before and not options.dry_run:
+            require_yes(options, "change it")
+        if not options.json:
+            for text in warnings:
+                warn(f"warning: {text}")
+            print(choice.note, flush=True)
         if after != before:
             _confirm(options, path, before, after)
         if not options.dry_run:
             leased = _lease(daemon, options, length, kept)
             after["bip"] = before["bip"] if block else f"{address_text(leased.start + 1)}/{leased.prefix_len}"
+            added = (one for key in LISTS for one in after[key] if one not in (before.get(key) or ()))
+            note.copied, note.networks = sorted({*note.copied, *added}), [*facts.networks]
+            _write_note(note)
             if after != before:
                 _write(path, after, keeps_copy=block is None)
-    if len(after["dns"]) == 1 and not options.json:
-        warn(f"warning: {ALONE} {path}")
     is_changed = after != before and not options.dry_run
     step = (RESTART_LIVE if after.get("live-restore") else RESTART) if is_changed else None
     state = f"wrote {path}" if is_changed else "nothing was changed"
     result = {"file": str(path), "changed": is_changed, **{key: after[key] for key in KEYS}, "next": step}
+    result |= {"note": choice.note, "warnings": warnings}
     print_answer(options, result, f"{state}: bip is {after['bip']}", *([f"next: {step}"] if step else []))
+
+
+def _facts(served: NamesDict, server: str, note: Note, listed: list[str]) -> Facts:
+    """A daemon of release 0.4 tells neither of Docker's socket nor of local servers."""
+    networks = networks_at(Path(served.get("docker_api") or Config.docker_api))
+    former = [one for one in note.former if one != server]
+    only_local = served.get("only_local_servers", [])
+    return Facts(server, former, listed, cut_off(networks or ()), opening_rule(server), only_local)
+
+
+def _lacking_names(served: NamesDict, daemon: Client) -> list[str]:
+    """Return why the containers will have no names, if they will not."""
+    if (api := served.get("docker_api", "")) is None:
+        return [dockerd.NO_API]
+    return [one for one in daemon.status()["warnings"] if api and one.startswith("DNS lacks") and api in one]
 
 
 def _check_free(path: Path, settings: Settings, flags: dict[str, tuple[str, str]]) -> None:
@@ -127,11 +160,11 @@ def _lease(daemon: Client, options: Namespace, length: int, block: Cidr | None) 
 def disconnect(options: Namespace) -> None:
     with _daemon(options, "disconnect-docker") as daemon:
         path = _path(dockerd.flags())
-        before, leases, copy = read_settings(path), _leases(daemon), _copy_of(path)
+        before, leases, copy = read_settings(path), _leases(daemon), copy_of(path)
         if not leases and not copy.exists():
             raise NotFoundError("Docker's default bridge is not connected")
         ours = [*(lease.block for lease in leases), *(_ranges(daemon) if copy.exists() else ())]
-        after, block = _without_our_server(daemon, before, read_settings(copy)), bridge_of(before)
+        after, block = _without_our_server(daemon, before, read_settings(copy), read_note(path)), bridge_of(before)
         former = next((one.labels[FORMER] for one in leases if FORMER in one.labels), "") or _unused_bip(ours)
         moves = block is None or any(one.range.intersect(block.range) for one in ours)
         if moves:
@@ -147,6 +180,7 @@ def disconnect(options: Namespace) -> None:
             released = [_release(daemon, lease, has_moved_now=moves) for lease in leases]
             with reporting(f"cannot remove {copy}"):
                 copy.unlink(missing_ok=True)
+                NOTE.unlink(missing_ok=True)
     is_changed = after != before and not options.dry_run
     steps = [f"wrote {path}"] * is_changed + [f"released {one}" for one in released]
     if is_changed and "bip" in after and after["bip"] == former:
@@ -179,17 +213,19 @@ def _unused_bip(ours: list[Cidr]) -> str:
     )
 
 
-def _without_our_server(daemon: Client, settings: Settings, former: Settings) -> Settings:
-    """What the operator has added since stays. A key goes if it has only what `connect` took from this host."""
+def _without_our_server(daemon: Client, settings: Settings, former: Settings, note: Note | None) -> Settings:
+    """Return the settings with the former lists. What the operator has added since stays."""
     found, after = daemon.dns_names(limit=1, own=True), dict(settings)
     server = parse_endpoint(found["server"])[0] if found["server"] else DNS_ADDRESS
     for key, ours, of_the_host in (
-        ("dns", server, _upstream()),
-        ("dns-search", found["domain"] or Config.dns_domain, _search_domains()),
+        ("dns", server, [one.host for one in resolvers.of_the_host()]),
+        ("dns-search", found["domain"] or Config.dns_domain, resolvers.all_search_domains()),
     ):
-        if ours in (after.get(key) or ()) and ours not in (former.get(key) or ()):
-            after[key] = [one for one in after[key] if one != ours]
-            if after[key] in ([], of_the_host) and after[key] != former.get(key):
+        earlier = former.get(key) or []
+        if ours in (after.get(key) or ()):
+            copied = ours, *(note.copied if note else ()), *(() if earlier else of_the_host)
+            after[key] = list(dict.fromkeys([*earlier, *(one for one in after[key] if one not in copied)]))
+            if not after[key] and key not in former:
                 del after[key]
     return after
 
@@ -217,13 +253,13 @@ def _daemon(options: Namespace, action: str) -> Client:
         raise RequestError(f"only root can do this: run `sudo ringipam dns {action}`")
     if (path := daemon_address(options.socket).path) is None:
         raise RequestError("the block must be one of this host: give the unix socket of its daemon with --socket")
+    await_start(path, getattr(options, "timeout", None) or TIMEOUT_S)
     waits_for_daemon(partial(Client, path), HOLDER)
     return Client(path)
 
 
-def _server(daemon: Client) -> tuple[str, str]:
+def _server(found: NamesDict) -> tuple[str, str]:
     """Return the address and the domain of the DNS server."""
-    found = daemon.dns_names(limit=1, own=True)
     if found["domain"] is None or found["server"] is None:
         raise RequestError("this host's daemon serves no DNS: run `ringipam setup --dns`, or start it with --dns")
     address, port = parse_endpoint(found["server"])
@@ -256,28 +292,8 @@ def _path(flags: dict[str, tuple[str, str]]) -> Path:
     return Path(named)
 
 
-def _copy_of(path: Path) -> Path:
-    return Path(f"{path}.before-ringipam")
-
-
 def _first(ours: str, others: list[str]) -> list[str]:
     return list(dict.fromkeys([ours, *(one for one in others if one != ".")]))  # "." means no search domain
-
-
-def _search_domains() -> list[str]:
-    return [one for one in listed(RESOLV_CONF, "search") if one != "."]
-
-
-def _upstream() -> list[str]:
-    """Return the name servers of this host that containers can reach."""
-    for path in RESOLV_CONF, RESOLVED:
-        found = []
-        for server in listed(path, "nameserver"):
-            with suppress(ValueError):
-                found += [server] if ip_address(server).version == 4 and not ip_address(server).is_loopback else []
-        if found:
-            return found
-    return []
 
 
 def _confirm(options: Namespace, path: Path, before: Settings, after: Settings) -> None:
@@ -292,6 +308,12 @@ def _confirm(options: Namespace, path: Path, before: Settings, after: Settings) 
         confirm(options, "change it")
 
 
+def _write_note(note: Note) -> None:
+    with reporting(f"cannot write {NOTE}"):
+        NOTE.parent.mkdir(parents=True, exist_ok=True)
+        replace_file(NOTE, msgspec.json.encode(note) + b"\n", 0o644)
+
+
 def _write(path: Path, settings: Settings, *, keeps_copy: bool) -> None:
     """The file keeps its mode and owner, as it can have the password of a proxy. A link to it stays a link."""
     with reporting(f"cannot write {path}"):
@@ -300,7 +322,7 @@ def _write(path: Path, settings: Settings, *, keeps_copy: bool) -> None:
         there = target.stat() if target.exists() else None
         mode = there.st_mode & 0o777 if there else 0o644
         if keeps_copy:
-            replace_file(_copy_of(path), target.read_bytes() if there else b"{}\n", mode)
+            replace_file(copy_of(path), target.read_bytes() if there else b"{}\n", mode)
         replace_file(target, (json.dumps(settings, indent=2) + "\n").encode(), mode)
         if there:
             os.chown(target, there.st_uid, there.st_gid)

@@ -24,7 +24,7 @@ from ringipam.terminal.output import print_json, print_rows
 CONNECT = (
     "Run it as root, on each host. It leases a block for this host, and writes bip, dns and dns-search into Docker's"
     " daemon.json, of which it keeps a copy. It never restarts Docker. If Docker is connected, its lease is renewed"
-    " where it is missing."
+    " where it is missing. Containers get only ringipam's name server, unless some of them may not reach it."
 )
 DISCONNECT = "Run it as root. The block is released only once Docker has given it up: the command says how."
 
@@ -41,7 +41,13 @@ def add_commands(commands: Commands) -> None:
     length = "the prefix length of the block (24, or more in a small range)"
     block = argument("--block", "LEN", length, type=checked(_check_length, int))
     about = "give a plain `docker run` an address of the cluster, and DNS"
-    add_command(actions, "connect-docker", about, _connect, block, TIMEOUT, *usual, epilog=CONNECT)
+    second = "also give containers their former name server, for the time in which the daemon is down"
+    only = "give containers only ringipam's name server, also if they have another one now"
+    servers = (
+        argument("--second-server", about=second, action="store_const", const=True),
+        argument("--no-second-server", about=only, action="store_const", const=False, dest="second_server"),
+    )
+    add_command(actions, "connect-docker", about, _connect, block, *servers, TIMEOUT, *usual, epilog=CONNECT)
     add_command(
         actions, "disconnect-docker", "undo that, and release the block", _disconnect, *usual, epilog=DISCONNECT
     )

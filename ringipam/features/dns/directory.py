@@ -6,7 +6,7 @@ from one version to the next, or replaced as a whole. The table of a silent memb
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
@@ -25,6 +25,9 @@ from ringipam.model.address import ALL_ADDRESSES, address_text
 TICK_MS = 1_000
 ASK_MS = 5_000
 COMPLETE_MS = 6_000
+UNREACHED_MS = 2_000
+"""For so long after a start, the names of members that are out of reach count as missing, too."""
+HURRY_MS = 100
 QUICK_TRIES = 8
 """So many questions without an answer follow one another tick by tick. Then `status` names the member."""
 LASTING = ""
@@ -60,8 +63,11 @@ class _Seen(NamedTuple):
     def addresses(self, name: str) -> set[int]:
         return self.directory.addresses(name, self.sight)
 
-    def names(self, address: int) -> set[str]:
-        return self.directory.names(address, self.sight)
+    def name(self, address: int) -> str:
+        return self.directory.name(address, self.sight)
+
+    def has_below(self, name: str) -> bool:
+        return self.directory.has_below(name, self.sight)
 
 
 class Directory(Part):
@@ -74,9 +80,12 @@ class Directory(Part):
         self._tables: dict[str, _Table] = {}
         self._by_name: dict[str, set[Entry]] = {}
         self._by_address: dict[int, set[Entry]] = {}
+        self._below: dict[str, set[str]] = {}
+        """`shop` → `api.shop`, and the other names that end with it."""
         self._is_complete = False
-        self._complete_ms = 0
-        """When it counts as complete although members have not answered."""
+        self._began_ms = 0
+        self._hurried: set[str] = set()
+        self._hurrying = self.timers.new(self._hurry, HURRY_MS)
         self._register_puts = -1
         self._ticking = self.timers.new(self._tick, TICK_MS)
         self._given = peer.state.address_names
@@ -114,13 +123,24 @@ class Directory(Part):
                 found.add(entry)
         return {record.address for record in self._current(found)}
 
-    def names(self, address: int, sight: Sight = PLAIN) -> set[str]:
+    def names(self, address: int, sight: Sight = PLAIN) -> list[str]:
+        """A host name comes first, and aliases come last. Only a host name is published with a final dot."""
         entries, network = self._by_address.get(address, set()), self._networks(self.shared).of(address)
-        if sight.is_host and network:
-            long = (f"{self._relative(record)}.{network.lower()}" for record in self._current(entries))
-            return set(filter(None, map(self._in_domain, long)))
-        found = {entry for entry in entries if self._is_found(entry, sight)}
-        return {self._relative(record) for record in self._current(found)}
+        ending = f".{network.lower()}" if sight.is_host and network else ""
+        records = self._current(entries if ending else {entry for entry in entries if self._is_found(entry, sight)})
+        records.sort(key=lambda record: (not record.name.endswith("."), record.is_alias, record.name))
+        return [name for record in records if (name := self._in_domain(self._relative(record) + ending))]
+
+    def name(self, address: int, sight: Sight = PLAIN) -> str:
+        return next(iter(self.names(address, sight)), "")
+
+    def has_below(self, name: str, sight: Sight = PLAIN) -> bool:
+        if any(self.addresses(longer, sight) for longer in self._below.get(name, ())):
+            return True
+        short, _, last = name.rpartition(".")
+        if not short:
+            return any(one.lower() == last and sight.finds_in(one) for one in self._networks(self.shared).subnets)
+        return any(self.addresses(f"{longer}.{last}", sight) for longer in self._below.get(short, ()))
 
     def _is_found(self, entry: Entry, sight: Sight) -> bool:
         peer, record = entry
@@ -142,7 +162,7 @@ class Directory(Part):
 
     def _show(self, request: int, verb: ShowNames) -> None:
         if self._serving is None:
-            self.effects.reply(request, NamesReport(None, None, []))
+            self.effects.reply(request, NamesReport(None, None, [], [], None))
             return
         self._read_register()
         sought = verb.text.lower().removesuffix(".").removesuffix(f".{self._serving.domain}")
@@ -158,15 +178,18 @@ class Directory(Part):
         records = [
             DnsRecordReport(name, address_text(at), name_of(peer), self._is_there(peer)) for name, at, peer in shown
         ]
-        self.effects.reply(request, NamesReport(self._serving.domain, self._serving.server, records))
+        serving = self._serving
+        report = NamesReport(serving.domain, serving.server, records, serving.only_local_servers(), serving.docker_api)
+        self.effects.reply(request, report)
 
     # ── asking ───────────────────────────────────────────────────────────────────────────────────
 
     def _serve(self, request: int, verb: ServeNames) -> None:
         if self._serving is None:
-            self._serving, self._complete_ms = verb, self.effects.now + COMPLETE_MS
+            self._serving, self._began_ms = verb, self.effects.now
             self._publisher.to_this_host = partial(self._received, self.me)
             self._ticking.within()
+            self._hurrying.after(HURRY_MS)
         self.effects.reply(request, Served(self))
 
     def _tick(self) -> None:
@@ -180,10 +203,24 @@ class Directory(Part):
                 self._ask(peer, table)
         self._note_complete()
 
+    def _hurry(self) -> None:
+        """Questions wait for the names after a start, so each member is asked as soon as it has a link."""
+        for peer in self.members.in_reach():
+            if peer not in self._hurried and self._links.link_to(peer) is not None:
+                self._hurried.add(peer)
+                if not (table := self._tables.setdefault(peer, _Table())).nonce:
+                    table.unanswered = 0
+                    self._ask(peer, table)
+        self._note_complete()
+
     def _note_complete(self) -> None:
         if not self._is_complete:
-            tables = (self._tables.get(peer, _Table()) for peer in (self.me, *self.members.in_reach()))
-            self._is_complete = self.effects.now >= self._complete_ms or all(table.nonce for table in tables)
+            waited_ms = self.effects.now - self._began_ms
+            awaited = self.members.others() if waited_ms < UNREACHED_MS else self.members.in_reach()
+            tables = (self._tables.get(peer, _Table()) for peer in (self.me, *awaited))
+            self._is_complete = waited_ms >= COMPLETE_MS or all(table.nonce for table in tables)
+            if self._is_complete:
+                self._hurrying.stop()
 
     def _ask(self, peer: str, table: _Table) -> None:
         if table.unanswered:
@@ -246,6 +283,10 @@ class Directory(Part):
             self._by_address[record.address].remove((peer, record))
             if not self._by_name[name]:
                 del self._by_name[name]
+                for ending in _endings(name):
+                    self._below[ending].remove(name)
+                    if not self._below[ending]:
+                        del self._below[ending]
             if not self._by_address[record.address]:
                 del self._by_address[record.address]
         for record in added:
@@ -254,3 +295,10 @@ class Directory(Part):
                 records.add(record)
                 self._by_name.setdefault(name, set()).add(entry)
                 self._by_address.setdefault(record.address, set()).add(entry)
+                for ending in _endings(name):
+                    self._below.setdefault(ending, set()).add(name)
+
+
+def _endings(name: str) -> Iterator[str]:
+    while name := name.partition(".")[2]:
+        yield name

@@ -15,12 +15,18 @@ from ringipam.model.address import Cidr, enclosing, parse_interface
 from ringipam.model.text import read_text
 
 CONFIG = Path("/etc/docker/daemon.json")
+NONE = Path("none")
+"""Switches a socket of the configuration off."""
 HOLDER = "docker:bridge"
 """The id of the block of the default bridge."""
 OPTION_FILES = Path("/etc/default/docker"), Path("/etc/sysconfig/docker")
 """The services of Debian and Fedora read flags from these."""
 UNITS = Path("/etc/systemd/system"), Path("/run/systemd/system"), Path("/usr/lib/systemd/system")
 FLAG = re.compile(r"""(?<![^\s="'])(--[a-z0-9-]+|-b)(?:[= ]["']?([^\s"'-][^\s"']*))?""")
+NO_API = (
+    "Docker's containers have no names in DNS, as the daemon may not read Docker's API: run `ringipam setup"
+    " --read-docker-api`, or start the daemon with --docker-api"
+)
 
 Settings = dict[str, Any]
 
@@ -38,6 +44,11 @@ def read_settings(path: Path) -> Settings:
         if not (isinstance(values, list) and all(isinstance(value, str) for value in values)):
             raise RequestError(f"{path}: {key} is not a list of strings")
     return settings
+
+
+def copy_of(path: Path) -> Path:
+    """Return the file with the former settings. It exists while the default bridge is connected."""
+    return Path(f"{path}.before-ringipam")
 
 
 def bridge_of(settings: Settings) -> Cidr | None:

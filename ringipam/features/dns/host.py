@@ -9,20 +9,24 @@ from operator import attrgetter
 
 import trio
 
-from ringipam.api.leases import Leases
 from ringipam.errors import RingIpamError
-from ringipam.features.dns.dockerd import CONFIG, HOLDER, bridge_of, read_settings
+from ringipam.features.dns import weave
+from ringipam.features.dns.askers import Askers
+from ringipam.features.dns.docker_watch import DockerWatch
+from ringipam.features.dns.dockerd import NONE
+from ringipam.features.dns.precedence import Precedence
 from ringipam.features.dns.requests import AwaitNamesWanted, NameContainers, ServeNames
+from ringipam.features.dns.resolvers import PORT
+from ringipam.features.dns.server import Server
+from ringipam.features.dns.sockets import close_kept, listening
 from ringipam.host import Host, Resolver
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.model.address import parse_address, to_address
 from ringipam.model.config import format_endpoint
 from ringipam.model.endpoint import Endpoint
-from ringipam.node.clock import next_round_s
 from ringipam.node.watches import Watch
 
 RETRY_S = 1.0
-LOOK_S = 5.0
 
 
 @asynccontextmanager
@@ -30,23 +34,27 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     async with AsyncExitStack() as stack:
         if host.config.dns:
             await stack.enter_async_context(_serving(host))
+        else:
+            close_kept()
         await stack.enter_async_context(running(partial(_name_containers, host)))
         yield
 
 
 @asynccontextmanager
 async def _serving(host: Host) -> AsyncIterator[None]:
-    # Here, as only a daemon with --dns needs dnspython.
-    from ringipam.features.dns import weave
-    from ringipam.features.dns.answers import Answers
-    from ringipam.features.dns.server import Server, listening
-    from ringipam.features.dns.upstream import PORT
-
-    node, domain, (address, port) = host.node, host.config.domain, host.config.dns_endpoint
+    node, config = host.node, host.config
+    domain, (address, port) = config.domain, config.dns_endpoint
     with listening(address, port, host.table) as (udp, tcp):
-        request = ServeNames(domain, format_endpoint(*udp.getsockname()[:2]))
-        answers = Answers(domain)
-        server = Server(answers, address, host.table, lambda: node.ranges)
+        docker = DockerWatch(host)
+        askers = Askers(config, host.table, docker)
+        host.asker = precedence = Precedence(host.asker)
+        server = Server(domain, askers, precedence, lambda: node.ranges)
+        request = ServeNames(
+            domain,
+            format_endpoint(address, port),
+            None if config.docker_api == NONE else str(config.docker_api.absolute()),
+            lambda: [one.host for one in askers.only_local()],
+        )
         new_peer = node.watch(attrgetter("state"))
 
         async def follow_peer() -> None:
@@ -54,7 +62,7 @@ async def _serving(host: Host) -> AsyncIterator[None]:
             while True:
                 new_peer.take()
                 try:
-                    answers.lookups = (await answer_to(node, request)).lookups
+                    askers.lookups = (await answer_to(node, request)).lookups
                     await new_peer.wait()
                 except RingIpamError:
                     await trio.sleep(RETRY_S)
@@ -63,8 +71,11 @@ async def _serving(host: Host) -> AsyncIterator[None]:
             host.dns = Resolver(address, domain)
         host.routes += weave.routes(domain, address)
         logger.info("serving DNS for %s at %s", domain, request.server)
-        tasks = partial(server.serve_udp, udp), partial(server.serve_tcp, tcp), partial(_watch_bridge, host)
-        async with running(follow_peer, *tasks):
+        host.warn_by(docker.warnings)
+        host.warn_by(server.upstream.warnings)
+        host.before_stop.insert(0, server.finish)
+        serving = partial(server.serve_udp, udp), partial(server.serve_tcp, tcp), server.upstream.keep_probing
+        async with running(follow_peer, docker.run, *serving):
             yield
 
 
@@ -103,20 +114,3 @@ async def _tell_containers(host: Host, changed: Watch) -> None:
                 await changed.wait()
             except RingIpamError:
                 await trio.sleep(RETRY_S)
-
-
-async def _watch_bridge(host: Host) -> None:
-    """Warn if Docker's default bridge has addresses of the cluster without a lease, as after a lost disk."""
-    found: list[str] = []
-    host.warn_by(lambda: found)
-    while True:
-        with suppress(RingIpamError):
-            block, is_lost = bridge_of(read_settings(CONFIG)), False
-            if block and any(one.range.intersect(block.range) for one in host.node.ranges):
-                leases = (await answer_to(host.node, Leases(HOLDER, own=True))).leases
-                is_lost = all(lease.block != block for lease in leases)
-            found[:] = is_lost * [
-                f"Docker's default bridge has no lease for {block}, so others can get its addresses:"
-                " `ringipam dns connect-docker` leases that again"
-            ]
-        await trio.sleep_until(next_round_s(LOOK_S))

@@ -29,6 +29,8 @@ WANTED_MS = 15_000
 """For so long a host gets the changes after it has asked."""
 ENGINES_MS = 4_000
 """How long a new table waits for the daemon to read the engines. Otherwise it would erase their names elsewhere."""
+START_MS = 3_000
+"""Other hosts can ask before a starting daemon has said that it reads engines. So a table waits for this long, too."""
 CHANGES_KEPT = 20
 """A host that lacks more versions gets the whole table."""
 
@@ -53,6 +55,8 @@ class Publisher(Part):
         self._changes: deque[NamesChanged] = deque(maxlen=CHANGES_KEPT)
         self._pushed_ms = 0
         self._held_until_ms = 0
+        self._held: dict[str, NamesWanted] = {}
+        """The questions that wait for the engines."""
         self._pushing = self.timers.new(self._push)
         self._expiring = self.timers.new(self._expire, WANTED_MS)
         self._given = state.address_names
@@ -85,7 +89,9 @@ class Publisher(Part):
             self._begin()
         self._wanted_until_ms[asker] = self.effects.now + WANTED_MS
         if self.effects.now < self._held_until_ms:
-            return  # it asks again
+            self._held[asker] = message
+            return
+        self._held.pop(asker, None)
         if self._stale:
             self._push()
         missed = self._version - message.version
@@ -112,7 +118,9 @@ class Publisher(Part):
         self._update()
         self.leases.on_change = self._lease_changed
         self._expiring.after(WANTED_MS)
-        self._held_until_ms = self.effects.now + ENGINES_MS if self._waiting.open else 0
+        self._held_until_ms = (
+            self.effects.now + ENGINES_MS if self._waiting.open else self.settings.started_ms + START_MS
+        )
         self._waiting.answer_all(None)
 
     def _expire(self) -> None:
@@ -121,7 +129,7 @@ class Publisher(Part):
             self.leases.on_change = None
             self._nonce, self._table, self._records, self._stale, self._left_out = 0, {}, 0, {}, {}
             self._changes.clear()
-            self._containers = {}
+            self._containers, self._held = {}, {}
             self._expiring.stop()
             self._waiting.answer_all(None)
 
@@ -196,6 +204,8 @@ class Publisher(Part):
 
     def _await(self, request: int, verb: AwaitNamesWanted) -> None:
         self._waiting.add(request, None)
+        if verb.is_wanted and self.effects.now < self._held_until_ms:
+            self._held_until_ms = self.effects.now + ENGINES_MS
         if bool(self._nonce) == verb.is_wanted:
             self._waiting.answer(request, None)
 
@@ -204,6 +214,8 @@ class Publisher(Part):
         if self._nonce:
             self._stale |= {at: None for at in (*before, *verb.endpoints) if before.get(at) != verb.endpoints.get(at)}
             self._push_soon()
+            for asker, message in list(self._held.items()):
+                self.wanted(asker, message)
         self.effects.reply(request, None)
 
     def _change(self, request: int, verb: ChangeNames) -> None:

@@ -1,6 +1,6 @@
 """The requests about names, and their answers."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Annotated, Protocol
 
 from msgspec import Struct
@@ -23,6 +23,10 @@ class NamesReport(Report):
     domain: Annotated[str | None, about("null if this host runs without --dns. It then shows no records.")]
     server: Annotated[str | None, about("Where it answers, as HOST:PORT.")]
     records: Annotated[list[DnsRecordReport], about("Sorted by name.")]
+    only_local_servers: Annotated[
+        list[str], about("The host's name servers, if all run on the host. It then gets no outside names from ours.")
+    ]
+    docker_api: Annotated[str | None, about("The socket at which the daemon reads Docker's names, if it does.")]
 
 
 def _limit(limit: int) -> int:
@@ -50,7 +54,11 @@ class Lookups(Protocol):
 
     def addresses(self, name: str) -> Iterable[int]: ...
 
-    def names(self, address: int) -> Iterable[str]: ...
+    def name(self, address: int) -> str:
+        """Return the one name for a reverse look-up: the host name if there is one, and an alias last."""
+
+    def has_below(self, name: str) -> bool:
+        """Whether another name ends with this one, as `api.shop` does with `shop`."""
 
 
 class AllLookups(Lookups, Protocol):
@@ -70,6 +78,8 @@ class ServeNames(Request[Served], frozen=True):
 
     domain: str
     server: str = ""
+    docker_api: str | None = None
+    only_local_servers: Callable[[], list[str]] = list
 
 
 class AwaitNamesWanted(Request[None], frozen=True):

@@ -1,182 +1,199 @@
-"""The DNS server: its sockets, who may ask, the cache, and the limits."""
+"""The DNS server: its loops over the sockets, the cache, and the limits.
+
+Most questions are answered in the turn in which they are read. One that waits, for an upstream server or for the names
+after a start, gets a task. Before a stop the server reads no more, and finishes those tasks: what is still in the
+sockets is for the next daemon.
+"""
 
 from __future__ import annotations
 
-import errno
 import socket
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from enum import Enum
-from typing import Any, NamedTuple
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
 
 import trio
-from dns.rcode import Rcode
 
-from ringipam.errors import RequestError
-from ringipam.features.dns.answers import QUERY_BYTES_MAX, TTL_S, Answers, NoAnswer, failure
-from ringipam.features.dns.requests import Lookups
-from ringipam.features.dns.upstream import Upstream, receive_message, send_message
+from ringipam.features.dns.answers import Answers, NoAnswer
+from ringipam.features.dns.askers import Asker, Askers
+from ringipam.features.dns.precedence import Precedence
+from ringipam.features.dns.resolvers import PROXY, NameServer
+from ringipam.features.dns.upstream import TOTAL_S, Upstream, receive_message, send_message
+from ringipam.features.dns.wire import (
+    HEADER,
+    QR,
+    QUERY_BYTES_MAX,
+    REFUSED,
+    SERVFAIL,
+    TTL_S,
+    Reply,
+    failure,
+    has_loopback,
+    is_query,
+    read_question,
+)
 from ringipam.host.upkeep import logger
-from ringipam.kernel.addresses import IP_FREEBIND, AddressTable, put_on_loopback
-from ringipam.model.address import Cidr, parse_address, parse_cidr, to_address
-from ringipam.model.config import format_endpoint
+from ringipam.model.address import Cidr, address_text
 
-ADDED = parse_cidr("169.254.0.0/16").range
-"""The daemon puts such an address on `lo` by itself. It stays there, so that clients fail at once while it is down."""
 TURN_S = 0.0002
 """After this time other tasks get their turn. An allocation needs several turns."""
 CACHED_MAX = 20_000
 FORWARDS_MAX = 256
+WAITING_MAX = 4_096
+"""Of all questions that have a task."""
 CONNECTIONS_MAX = 64
 IDLE_S = 3.0
 RETRY_S = 0.1
-
-
-class Source(Enum):
-    CONTAINER = "in the ranges, or on a network of this host"
-    THIS_HOST = "its resolver may send our own queries back"
-    STRANGER = "gets no answer"
-
-
-class Asker(NamedTuple):
-    source: Source
-    seen: Lookups | None
-    sight: int
-    """The same number for all askers that find the same names."""
-
-
-@contextmanager
-def listening(host: str, port: int, table: AddressTable) -> Iterator[tuple[socket.socket, socket.socket]]:
-    """Yield the sockets for UDP and TCP. Raises RequestError."""
-    address, family = parse_address(host), socket.AF_INET6 if ":" in host else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as udp, socket.socket(family, socket.SOCK_STREAM) as tcp:
-        try:
-            tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            for one in udp, tcp:
-                one.setblocking(False)
-                one.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, address in ADDED)
-                one.bind((host, port))
-            tcp.listen(CONNECTIONS_MAX * 2)
-            if address in ADDED and all(one.interface.address != address for one in table.read()):
-                put_on_loopback(table.netlink, address)
-        except OSError as error:
-            advice = {
-                errno.EADDRINUSE: f"`ss -lntup sport = :{port}` shows the program: let it listen elsewhere",
-                errno.EADDRNOTAVAIL: "give --dns-listen an address of this host, or one in 169.254.0.0/16",
-            }.get(error.errno or 0, "run it as root, or with the capabilities CAP_NET_ADMIN and CAP_NET_BIND_SERVICE")
-            where = format_endpoint(host, port)
-            raise RequestError(f"cannot serve DNS at {where}: {error.strerror}; {advice}") from None
-        yield udp, tcp
+NAMES_S = 3.0
+"""How long a question waits for the names after a start."""
+LOOK_S = 0.05
+FINISH_S = 1.0
 
 
 class Server:
-    def __init__(self, answers: Answers, own: str, table: AddressTable, ranges: Callable[[], Sequence[Cidr]]) -> None:
-        self._answers = answers
-        self._upstream = Upstream(own)
-        self._table = table
-        self._ranges = ranges
-        self._own = parse_address(own)
-        self._cache: dict[tuple[bytes, bool, int], bytes | NoAnswer] = {}
-        """A query without its id, whether it came over TCP, and its asker's sight → the answer without its id."""
-        self._sources: dict[str, Asker] = {}
-        self._sights: dict[Lookups | None, int] = {}
+    def __init__(
+        self, domain: str, askers: Askers, precedence: Precedence, ranges: Callable[[], Sequence[Cidr]]
+    ) -> None:
+        self.upstream = Upstream(askers.in_use)
+        self._answers = Answers(domain)
+        self._askers, self._precedence, self._ranges = askers, precedence, ranges
+        self._cache: dict[tuple[bytes, bool, int], Reply | NoAnswer] = {}
+        """A query without its id, whether it came over TCP, and its asker's sight → the answer."""
         self._expires_s = 0.0
-        """All three are emptied then."""
-        self._forwards = 0
+        self._was_complete = False
+        self._waiting = 0
+        self._reading = trio.CancelScope(), trio.CancelScope()
+        self._forwarding = trio.Semaphore(FORWARDS_MAX)
         self._connections: dict[trio.CancelScope, None] = {}
         """The one that has been idle for longest comes first."""
 
+    async def finish(self) -> None:
+        """Take no more questions, and answer those that were taken."""
+        for scope in self._reading:
+            scope.cancel()
+        with trio.move_on_after(FINISH_S):
+            while self._waiting:
+                await trio.sleep(LOOK_S)
+
     def _expire(self) -> None:
-        if trio.current_time() >= self._expires_s or len(self._cache) + len(self._sources) > CACHED_MAX:
-            self._cache, self._sources, self._sights, self._expires_s = {}, {}, {}, trio.current_time() + TTL_S
+        """What was found while names were missing lasts only for a moment."""
+        now_s, lookups = time.monotonic(), self._askers.lookups
+        is_complete = lookups is not None and lookups.is_complete
+        is_full = len(self._cache) + len(self._askers) > CACHED_MAX
+        if now_s >= self._expires_s or is_full or is_complete != self._was_complete:
+            self._cache, self._was_complete = {}, is_complete
+            self._expires_s = now_s + (TTL_S if is_complete else LOOK_S)
             self._answers.ranges = self._ranges()
+            self._askers.forget(self._answers.ranges)
 
-    def _asker(self, sender: str) -> Asker:
-        if sender not in self._sources:
-            address, there = parse_address(sender.partition("%")[0]), []
-            with suppress(OSError):  # in a shortage
-                there = [one.interface for one in self._table.read()]
-            is_managed = any(address in whole.range for whole in self._answers.ranges)
-            beside = [one.address for one in there if address in one.network[0].range]
-            if to_address(address).is_loopback or address in beside:
-                source = Source.THIS_HOST
-            else:
-                source = Source.CONTAINER if is_managed or beside else Source.STRANGER
-            # The machines on the network of --dns-listen find what the host finds.
-            is_host = source is Source.THIS_HOST or (self._own in beside and not is_managed)
-            seen = self._answers.lookups and self._answers.lookups.seen_from(address, is_host=is_host)
-            self._sources[sender] = Asker(source, seen, self._sights.setdefault(seen, len(self._sights)))
-        return self._sources[sender]
-
-    def _answer(self, query: bytes, sender: str, *, over_tcp: bool) -> bytes | NoAnswer:
-        source, seen, sight = self._asker(sender)
-        if source is Source.STRANGER or len(query) > QUERY_BYTES_MAX:
-            return NoAnswer.DROP
-        key = query[2:], over_tcp, sight
+    def _at_once(self, query: bytes, asker: Asker, *, over_tcp: bool) -> bytes | NoAnswer:
+        key = query[2:], over_tcp, asker.sight
         if (answer := self._cache.get(key)) is None:
             try:
-                answer = self._answers.to(query, over_tcp=over_tcp, seen=seen)
+                found = self._answers.to(query, asker.seen, over_tcp=over_tcp)
             except Exception:  # no packet may end the daemon
-                logger.exception("cannot answer a DNS query of %s", sender, extra={"kind": "dns"})
-                answer = NoAnswer.DROP
-            answer = self._cache[key] = answer if isinstance(answer, NoAnswer) else answer[2:]
-        if answer is NoAnswer.FORWARD and (source is Source.THIS_HOST or self._forwards >= FORWARDS_MAX):
-            return failure(query, Rcode.REFUSED if source is Source.THIS_HOST else Rcode.SERVFAIL)
-        self._forwards += answer is NoAnswer.FORWARD
-        return answer if isinstance(answer, NoAnswer) else query[:2] + answer
+                logger.exception("cannot answer a DNS query of %s", address_text(asker.address), extra={"kind": "dns"})
+                return query[:2] + HEADER.pack(QR | SERVFAIL, 0, 0, 0, 0)
+            if isinstance(found, bytes):
+                return found
+            answer = self._cache[key] = found
+        return answer if isinstance(answer, NoAnswer) else answer.to(query)
 
-    async def _forwarded(self, query: bytes, *, over_tcp: bool) -> bytes:
-        """Call it once for each FORWARD of `_answer`."""
-        try:
-            return await self._upstream.ask(query, over_tcp=over_tcp) or failure(query, Rcode.SERVFAIL)
-        finally:
-            self._forwards -= 1
+    async def _at_last(self, query: bytes, sender: str, asker: Asker, why: NoAnswer, *, over_tcp: bool) -> bytes:
+        answer: bytes | NoAnswer = why
+        with trio.move_on_after(NAMES_S):
+            while answer is NoAnswer.LATER:
+                await trio.sleep(LOOK_S)
+                self._expire()
+                asker = self._askers.at(sender) or asker
+                answer = self._at_once(query, asker, over_tcp=over_tcp)
+        if isinstance(answer, bytes):
+            return answer
+        if answer is NoAnswer.LATER:  # programs try again after a failure, but believe that there is no such name
+            return failure(query, SERVFAIL)
+        if not (servers := self._askers.servers_for(asker)):
+            return failure(query, REFUSED if asker.is_this_host else SERVFAIL)
+        with trio.move_on_after(TOTAL_S):
+            async with self._forwarding:
+                return await self._forwarded(query, servers, over_tcp=over_tcp) or failure(query, SERVFAIL)
+        return failure(query, SERVFAIL)
+
+    async def _forwarded(self, query: bytes, servers: list[NameServer], *, over_tcp: bool) -> bytes | None:
+        """systemd-resolved answers from /etc/hosts, where the host's name may be 127.0.1.1. It also keeps names
+        without a dot from its servers. Containers get the answers of those servers instead."""
+        ask = partial(self.upstream.ask, query, over_tcp=over_tcp)
+        if NameServer(PROXY) not in servers:
+            return await ask(servers)
+        if (question := read_question(query)) and "." in question.name:
+            answer = await ask(servers)
+            if answer is None or not has_loopback(answer):
+                return answer
+        return await ask(self._askers.for_the_host())
 
     async def serve_udp(self, udp: socket.socket) -> None:
         def send(answer: bytes, client: Any) -> None:
             with suppress(OSError):  # the client asks again
                 udp.sendto(answer, client)
 
-        async def forward(query: bytes, client: Any) -> None:
-            send(await self._forwarded(query, over_tcp=False), client)
+        async def answer_later(query: bytes, client: Any, asker: Asker, why: NoAnswer) -> None:
+            try:
+                send(await self._at_last(query, client[0], asker, why, over_tcp=False), client)
+            finally:
+                self._waiting -= 1
+
+        def take_turn() -> None:
+            self._expire()
+            until_s = time.monotonic() + TURN_S
+            while True:
+                try:
+                    query, client = udp.recvfrom(QUERY_BYTES_MAX + 1)
+                except OSError:
+                    return
+                if is_query(query) and (asker := self._askers.at(client[0])) is not None:
+                    answer = self._at_once(query, asker, over_tcp=False)
+                    if isinstance(answer, bytes):
+                        send(answer, client)
+                    elif self._waiting >= WAITING_MAX:
+                        send(failure(query, SERVFAIL), client)
+                    else:
+                        self._waiting += 1
+                        nursery.start_soon(answer_later, query, client, asker, answer)
+                if time.monotonic() >= until_s:
+                    return
 
         async with trio.open_nursery() as nursery:
-            while True:
-                await trio.lowlevel.wait_readable(udp)
-                self._expire()
-                until_s = time.monotonic() + TURN_S
-                while time.monotonic() < until_s:
-                    try:
-                        query, client = udp.recvfrom(QUERY_BYTES_MAX + 1)
-                    except OSError:
-                        break
-                    answer = self._answer(query, client[0], over_tcp=False)
-                    if answer is NoAnswer.FORWARD:
-                        nursery.start_soon(forward, query, client)
-                    elif answer is not NoAnswer.DROP:
-                        send(answer, client)
+            with self._reading[0]:
+                while True:
+                    await trio.lowlevel.wait_readable(udp)
+                    await self._precedence.let_pass()
+                    take_turn()
 
     async def serve_tcp(self, tcp: socket.socket) -> None:
-        """If too many connections are open, the one that has been idle for longest makes room."""
         async with trio.open_nursery() as nursery:
-            while True:
-                await trio.lowlevel.wait_readable(tcp)
-                try:
-                    connection, client = tcp.accept()
-                except OSError:  # too many open files
-                    await trio.sleep(RETRY_S)
-                    continue
-                self._expire()
-                if self._asker(client[0]).source is Source.STRANGER:
-                    connection.close()
-                    continue
-                if len(self._connections) >= CONNECTIONS_MAX:
-                    idlest = next(iter(self._connections))
-                    del self._connections[idlest]
-                    idlest.cancel()
-                self._connections[scope := trio.CancelScope()] = None
-                nursery.start_soon(self._serve_connection, connection, client[0], scope)
+            with self._reading[1]:
+                while True:
+                    await trio.lowlevel.wait_readable(tcp)
+                    try:
+                        connection, client = tcp.accept()
+                    except OSError:  # too many open files
+                        await trio.sleep(RETRY_S)
+                    else:
+                        self._admit(connection, client[0], nursery)
+
+    def _admit(self, connection: socket.socket, sender: str, nursery: trio.Nursery) -> None:
+        """If too many connections are open, the one that has been idle for longest makes room."""
+        self._expire()
+        if self._askers.at(sender) is None:
+            connection.close()
+            return
+        if len(self._connections) >= CONNECTIONS_MAX:
+            idlest = next(iter(self._connections))
+            del self._connections[idlest]
+            idlest.cancel()
+        self._connections[scope := trio.CancelScope()] = None
+        nursery.start_soon(self._serve_connection, connection, sender, scope)
 
     async def _serve_connection(self, connection: socket.socket, sender: str, scope: trio.CancelScope) -> None:
         with connection, scope, suppress(OSError, trio.BrokenResourceError, trio.TooSlowError):
@@ -187,11 +204,18 @@ class Server:
                     if scope in self._connections:
                         self._connections[scope] = self._connections.pop(scope)
                     self._expire()
-                    answer = self._answer(query, sender, over_tcp=True)
-                    if answer is NoAnswer.DROP:
+                    if not is_query(query) or (asker := self._askers.at(sender)) is None:
                         break
-                    if answer is NoAnswer.FORWARD:
-                        answer = await self._forwarded(query, over_tcp=True)
-                    with trio.fail_after(IDLE_S):
-                        await send_message(stream, answer)
+                    await self._answer_over_tcp(stream, query, sender, asker)
         self._connections.pop(scope, None)
+
+    async def _answer_over_tcp(self, stream: trio.SocketStream, query: bytes, sender: str, asker: Asker) -> None:
+        self._waiting += 1
+        try:
+            answer = self._at_once(query, asker, over_tcp=True)
+            if isinstance(answer, NoAnswer):
+                answer = await self._at_last(query, sender, asker, answer, over_tcp=True)
+            with trio.fail_after(IDLE_S):
+                await send_message(stream, answer)
+        finally:
+            self._waiting -= 1

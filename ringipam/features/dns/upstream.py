@@ -1,72 +1,88 @@
-"""Passes queries on to the name servers of this host, unchanged."""
+"""Passes queries on to other name servers, unchanged.
+
+A server that lets a query wait, and answers no other meanwhile, is silent. It is asked last until it answers a probe.
+"""
 
 from __future__ import annotations
 
+import os
 import socket
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from pathlib import Path
 
 import trio
 
-RESOLV_CONF = Path("/etc/resolv.conf")
-PORT = 53
-SERVERS_MAX = 3
-"""As in the C library."""
+from ringipam.features.dns.resolvers import NameServer
+from ringipam.features.dns.wire import HEADER_BYTES, NOTIMP, REFUSED, ROOT_SERVERS, SERVFAIL, TCP_BYTES
+
 WAIT_S = 1.5
 """After this time the next server is asked, too."""
 TOTAL_S = 4.5
 """Clients give up after 5 s."""
-FAILURES = (2, 4, 5)
-"""SERVFAIL, NOTIMP and REFUSED: another server may know more."""
-HEADER_BYTES, PACKET_BYTES = 12, 65_535
-
-
-def listed(path: Path, keyword: str) -> list[str]:
-    """Return the values of `nameserver` or `search` in a file like resolv.conf(5); none if it cannot be read."""
-    with suppress(OSError):
-        text = path.read_text(encoding="utf-8-sig", errors="replace")
-        lines = (line.partition("#")[0].partition(";")[0].split() for line in text.splitlines())
-        return [value for words in lines if words[:1] == [keyword] for value in words[1:]]
-    return []
+PROBE_S = 1.0
+FAILURES = SERVFAIL, NOTIMP, REFUSED
+"""Another server may know more."""
 
 
 class Upstream:
-    def __init__(self, own: str) -> None:
-        """`own` is the address of this server, which resolv.conf may name too."""
-        self._own = own
-        self._servers: list[str] = []
-        self._read_at_s = -1.0
+    def __init__(self, in_use: Callable[[], Collection[NameServer]]) -> None:
+        self._in_use = in_use
+        self._silent: set[NameServer] = set()
+        self._heard_s: dict[NameServer, float] = {}
+        self._has_silent = trio.Event()
 
-    async def ask(self, query: bytes, *, over_tcp: bool) -> bytes | None:
+    def warnings(self) -> list[str]:
+        silent = sorted(self._silent.intersection(self._in_use()))
+        return [f"the name server {server} does not answer, so DNS asks it last" for server in silent]
+
+    async def ask(self, query: bytes, servers: Sequence[NameServer], *, over_tcp: bool) -> bytes | None:
         """Return the first answer that is no failure, or None."""
         found: list[bytes] = []
 
-        async def ask_one(server: str, failed: trio.Event) -> None:
-            with suppress(OSError, trio.BrokenResourceError, ValueError):  # ValueError: not an address
-                answer = await (_by_tcp if over_tcp else _by_udp)(server, query)
-                if len(answer) >= HEADER_BYTES and answer[3] & 0x0F not in FAILURES:
-                    found.append(answer)
-                    nursery.cancel_scope.cancel()
+        async def ask_one(server: NameServer, failed: trio.Event) -> None:
+            answer = await self._answer_of(server, query, over_tcp=over_tcp)
+            if len(answer) >= HEADER_BYTES and answer[3] & 0x0F not in FAILURES:
+                found.append(answer)
+                nursery.cancel_scope.cancel()
             failed.set()
 
         with trio.move_on_after(TOTAL_S):
             async with trio.open_nursery() as nursery:
-                for server in self._current():
+                for server in sorted(servers, key=self._silent.__contains__):
+                    asked_s = trio.current_time()
                     nursery.start_soon(ask_one, server, failed := trio.Event())
                     with trio.move_on_after(WAIT_S):
                         await failed.wait()
+                    if not (found or over_tcp) and self._heard_s.get(server, 0.0) < asked_s:
+                        self._silent.add(server)
+                        self._has_silent.set()
         return found[0] if found else None
 
-    def _current(self) -> list[str]:
-        if trio.current_time() >= self._read_at_s:
-            self._read_at_s = trio.current_time() + 1
-            self._servers = [one for one in listed(RESOLV_CONF, "nameserver") if one != self._own][:SERVERS_MAX]
-        return self._servers
+    async def keep_probing(self) -> None:
+        while True:
+            await self._has_silent.wait()
+            with trio.move_on_after(WAIT_S):
+                async with trio.open_nursery() as nursery:
+                    for server in self._silent:
+                        nursery.start_soon(self._answer_of, server, os.urandom(2) + ROOT_SERVERS)
+            await trio.sleep(PROBE_S)
+            self._silent.intersection_update(self._in_use())
+            if not self._silent:
+                self._has_silent = trio.Event()
+
+    async def _answer_of(self, server: NameServer, query: bytes, over_tcp: bool = False) -> bytes:
+        """Return nothing if the server cannot be reached."""
+        with suppress(OSError, trio.BrokenResourceError):
+            answer = await (_by_tcp if over_tcp else _by_udp)(server, query)
+            self._heard_s[server] = trio.current_time()
+            self._silent.discard(server)
+            return answer
+        return b""
 
 
-async def _connected(server: str, kind: socket.SocketKind) -> trio.socket.SocketType:
+async def _connected(server: NameServer, kind: socket.SocketKind) -> trio.socket.SocketType:
     """Each query has a socket of its own, so that nobody can guess its port."""
-    family, *_, address = socket.getaddrinfo(server, PORT, type=kind, flags=socket.AI_NUMERICHOST)[0]
+    family, *_, address = socket.getaddrinfo(*server, type=kind, flags=socket.AI_NUMERICHOST)[0]
     opened = trio.socket.socket(family, kind)
     try:
         await opened.connect(address)
@@ -76,15 +92,15 @@ async def _connected(server: str, kind: socket.SocketKind) -> trio.socket.Socket
     return opened
 
 
-async def _by_udp(server: str, query: bytes) -> bytes:
+async def _by_udp(server: NameServer, query: bytes) -> bytes:
     with await _connected(server, socket.SOCK_DGRAM) as opened:
         await opened.send(query)
-        while (answer := await opened.recv(PACKET_BYTES))[:2] != query[:2]:
+        while (answer := await opened.recv(TCP_BYTES))[:2] != query[:2]:
             pass
         return answer
 
 
-async def _by_tcp(server: str, query: bytes) -> bytes:
+async def _by_tcp(server: NameServer, query: bytes) -> bytes:
     async with trio.SocketStream(await _connected(server, socket.SOCK_STREAM)) as stream:
         await send_message(stream, query)
         return await receive_message(stream)

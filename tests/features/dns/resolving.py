@@ -26,12 +26,13 @@ def short(run: Callable[..., str], *question: str) -> list[str]:
 
 
 @contextmanager
-def upstream(switch: str, address: str, log: Path) -> Iterator[None]:
+def upstream(switch: str, address: str, log: Path, found: str = OUTSIDE_ADDRESS) -> Iterator[None]:
     """A dnsmasq on the switch knows one name, and logs every question."""
     with inside(switch, Netlink) as netlink:
         add_address(netlink, "br0", f"{address}/24")
     options = "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--log-queries", "--address=/#/"
-    command = *entering(switch), "dnsmasq", *options, f"--host-record={OUTSIDE},{OUTSIDE_ADDRESS}"
+    command = *entering(switch), "dnsmasq", *options, f"--host-record={OUTSIDE},{found}"
+    command += f"--listen-address={address}", "--except-interface=lo", "--bind-interfaces"
     with log.open("w") as out, subprocess.Popen(command, stdout=out, stderr=out) as server:
         try:
             until("the upstream server runs", lambda: "started" in log.read_text())

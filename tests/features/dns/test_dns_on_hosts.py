@@ -74,7 +74,7 @@ def test_dig_finds_the_names_of_both_hosts_and_of_the_outside(site: Site, tmp_pa
     assert short(ask, OUTSIDE) == short(ask, "+tcp", OUTSIDE) == [OUTSIDE_ADDRESS]
     assert "NXDOMAIN" in dig(ask, f"nobody.{DOMAIN}")
     assert "NXDOMAIN" in dig(ask, "-x", "10.32.99.99")
-    assert (short(h1.run, "web"), "REFUSED" in dig(h1.run, OUTSIDE)) == ([web], True)
+    assert (short(h1.run, "web"), short(h1.run, OUTSIDE)) == ([web], [OUTSIDE_ADDRESS])
     asked = (tmp_path / "upstream").read_text().lower()
     assert (OUTSIDE in asked, DOMAIN in asked, "arpa" in asked) == (True, False, False)
     h1.write("/etc/resolv.conf", f"nameserver {SERVER}\n")
@@ -149,7 +149,8 @@ def test_containers_of_podman_and_pods_find_each_other(site: Site) -> None:
     second.prepare(CONTAINERS_CONF.replace('"cni"', '"netavark"', 1))
     h2.run("mkdir", "-p", "/run/podman")
     h2.start("podman", "system", "service", "--time=0")
-    h2.run(sys.executable, "-m", "ringipam", "podman", "create", "web", "--socket", str(h2.socket))
+    said = h2.run(sys.executable, "-m", "ringipam", "podman", "create", "web", "--socket", str(h2.socket))
+    assert f"--dns {SERVER}" in said or "find those of other hosts" in said, "as the release of Podman allows"
 
     first.run("front", network="ringipam")
     second.run("back", "--dns", SERVER, network="web")

@@ -11,12 +11,13 @@ from pathlib import Path
 
 import pytest
 from resolving import OUTSIDE, OUTSIDE_ADDRESS, SERVER, dig, upstream
+from support.lookers import build_lookers
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "docker"))
 
 from dockerlab import IMAGE, DockerLab, Host, missing, speak, until
 
-LACKING = missing() or ", ".join(name for name in ("dig", "dnsmasq", "iptables") if not shutil.which(name))
+LACKING = missing() or ", ".join(name for name in ("dig", "dnsmasq", "iptables", "musl-gcc") if not shutil.which(name))
 pytestmark = [pytest.mark.feature("routes"), pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 UPSTREAM = "192.168.78.250"
 CONFIG = "/etc/docker/daemon.json"
@@ -76,7 +77,7 @@ def test_a_container_of_a_plain_docker_run_answers_ping_by_its_name_from_another
     h1, h2, _ = lab.hosts
     for host in h1, h2:
         done = does(host, "connect-docker")
-        assert (done["dns"], done["dns-search"]) == ([SERVER, UPSTREAM], ["weave.local", "example.org"])
+        assert (done["dns"], done["dns-search"]) == ([SERVER], ["weave.local", "example.org"])
         host.start_docker(is_plain=True)
         host.import_image()
     client = start(h2)
@@ -145,7 +146,7 @@ def test_the_file_of_docker_keeps_all_else_and_the_operators_bridge_is_left_alon
     host.enter("rm", "-r", unit)
     assert "confirm this with --yes" in refuses(host, "dns", "connect-docker")
     shown = command(host, "dns", "connect-docker", "--dry-run").stdout
-    assert f'- "dns": ["198.51.100.1"]\n  + "dns": ["{SERVER}", "198.51.100.1"]' in shown
+    assert f'- "dns": ["198.51.100.1"]\n  + "dns": ["{SERVER}"]' in shown
     assert (blocks(host), host.enter("cat", CONFIG)) == ([], mine)
 
     done = does(host, "connect-docker", "--block", "26")
@@ -165,7 +166,7 @@ def test_the_file_of_docker_keeps_all_else_and_the_operators_bridge_is_left_alon
     until("it warns of the lost lease", lambda: "default bridge has no lease for 10.1.0.0/26" in warnings())
     assert (does(host, "connect-docker")["changed"], blocks(host)) == (False, ["10.1.0.0/26"])
 
-    write(host, host.enter("cat", CONFIG).replace('"198.51.100.1"', '"198.51.100.1", "198.51.100.2"'))
+    write(host, host.enter("cat", CONFIG).replace(f'"{SERVER}"', f'"{SERVER}", "198.51.100.2"'))
     assert does(host, "disconnect-docker")["released"] == ["10.1.0.0/26"]
     left = {"dns": ["198.51.100.1", "198.51.100.2"], "bip": "172.17.0.1/16"}  # no Docker has run with that yet
     assert json.loads(host.enter("cat", CONFIG)) == json.loads(mine[1:]) | left
@@ -193,3 +194,37 @@ def test_an_internal_network_stays_closed_to_other_hosts_and_has_no_names_there(
     assert h2.address("web", "back") not in dig(h1.enter, "web.weave.local")
     for name in "db", "setup":
         assert "NXDOMAIN" in dig(h1.enter, f"{name}.weave.local")
+
+
+@pytest.mark.parametrize("lab", [1], indirect=True)
+def test_containers_keep_dockers_former_server_and_a_network_without_a_way_is_named(
+    lab: DockerLab, tmp_path: Path
+) -> None:
+    (host,) = lab.hosts
+    libraries, company = build_lookers(tmp_path / "lookers"), "192.168.78.251"
+    write(host, json.dumps({"dns": [company]}))
+    assert does(host, "connect-docker")["dns"] == [SERVER]
+    host.start_docker(is_plain=True)
+    host.import_image()
+    host.docker("network", "create", "plain")
+    start(host, "--name", "db")
+
+    def finds(network: str, name: str, times: int = 1) -> list[str]:
+        script = "; ".join(f"/lookers/{library} {name}" for library in libraries for _ in range(times))
+        options = "--rm", "--network", network, "-v", f"{tmp_path}/lookers:/lookers"
+        return host.docker("run", *options, IMAGE, "sh", "-c", script).splitlines()
+
+    until("db has its name", lambda: "NOERROR" in dig(host.enter, "db.weave.local"))
+    assert finds("bridge", "db", 15) == [host.address("db", "bridge")] * 30
+    with upstream(f"{lab.prefix}-sw", company, tmp_path / "company", "203.0.113.7"):
+        assert finds("bridge", OUTSIDE) == finds("plain", OUTSIDE) == ["203.0.113.7"] * 2
+        assert finds("host", OUTSIDE) == [OUTSIDE_ADDRESS] * 2
+
+    def warnings() -> str:
+        return str(speak(str(host.socket), "GET", "/v1/status")[1]["warnings"])
+
+    host.docker("network", "create", "-d", "macvlan", "-o", "parent=eth0", "--subnet", "203.0.113.0/24", "lan")
+    until("status names the network", lambda: "network lan uses macvlan" in warnings())
+    done = does(host, "connect-docker")
+    assert (done["dns"], "lan uses macvlan" in str(done["warnings"])) == ([SERVER, company], True)
+    assert "macvlan" not in warnings()

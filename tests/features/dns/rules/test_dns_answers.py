@@ -7,9 +7,11 @@ import random
 import dns.flags
 import dns.message
 import dns.rcode
+import dns.rrset
 import pytest
 
-from ringipam.features.dns.answers import Answers, NoAnswer, failure
+from ringipam.features.dns.answers import Answers, NoAnswer
+from ringipam.features.dns.wire import Reply, failure, has_loopback, is_query
 from ringipam.model.address import parse_address, parse_cidr
 
 
@@ -25,20 +27,36 @@ class Known:
     def addresses(self, name: str) -> list[int]:
         return [address for one, address in self.records if one == name]
 
-    def names(self, address: int) -> list[str]:
-        return [name for name, one in self.records if one == address]
+    def name(self, address: int) -> str:
+        return next((name for name, one in self.records if one == address), "")
+
+    def has_below(self, name: str) -> bool:
+        return any(one.endswith(f".{name}") for one, _ in self.records)
+
+
+class Starting(Known):
+    is_complete = False
+
+
+KNOWN = Known()
 
 
 @pytest.fixture
 def answers() -> Answers:
     found = Answers("ringipam.internal")
-    found.lookups, found.ranges = Known(), (parse_cidr("10.32.0.0/12"), parse_cidr("fd00::/48"))
+    found.ranges = parse_cidr("10.32.0.0/12"), parse_cidr("fd00::/48")
     return found
 
 
-def ask(answers: Answers, name: str, kind: str = "A", **options):
-    found = answers.to(dns.message.make_query(name, kind, **options).to_wire(), over_tcp=False)
-    return found if isinstance(found, NoAnswer) else dns.message.from_wire(found)
+def answered(answers: Answers, query: bytes, seen: Known | None = KNOWN):
+    found = answers.to(query, seen, over_tcp=False)
+    if isinstance(found, NoAnswer):
+        return found
+    return dns.message.from_wire(found.to(query) if isinstance(found, Reply) else found)
+
+
+def ask(answers: Answers, name: str, kind: str = "A", seen: Known | None = KNOWN, **options):
+    return answered(answers, dns.message.make_query(name, kind, **options).to_wire(), seen)
 
 
 @pytest.mark.parametrize(
@@ -53,6 +71,8 @@ def ask(answers: Answers, name: str, kind: str = "A", **options):
         ("7." + "0." * 29 + "d.f.ip6.arpa", "PTR", "NOERROR", ["web.ringipam.internal."]),
         ("9.0.32.10.in-addr.arpa", "PTR", "NXDOMAIN", []),
         ("lb._dns-sd._udp.0.0.32.10.in-addr.arpa", "PTR", "NXDOMAIN", []),
+        ("org.ringipam.internal", "A", "NOERROR", []),
+        ("web\\.x.ringipam.internal", "A", "NXDOMAIN", []),
         ("33.10.in-addr.arpa", "NS", "NOERROR", []),
     ],
 )
@@ -70,13 +90,56 @@ def test_other_names_are_passed_on(answers: Answers, name: str) -> None:
     assert ask(answers, name) is NoAnswer.FORWARD
 
 
-def test_after_a_start_an_unknown_name_is_a_failure_until_all_hosts_have_answered(answers: Answers) -> None:
-    answers.lookups.is_complete = False
+@pytest.mark.parametrize("seen", [None, Starting()])
+def test_after_a_start_only_unknown_names_that_may_be_ours_wait(answers: Answers, seen: Known | None) -> None:
+    for name in "nobody.ringipam.internal", "nobody", "9.0.32.10.in-addr.arpa":
+        assert ask(answers, name, seen=seen) is NoAnswer.LATER
+    assert ask(answers, "example.org", seen=seen) is NoAnswer.FORWARD
+    assert ask(answers, "web", seen=Starting()).answer
 
-    assert [ask(answers, f"{name}.ringipam.internal").rcode() for name in ("web", "nobody")] == [0, dns.rcode.SERVFAIL]
+
+@pytest.mark.parametrize("kind", ["NS", "DS", "SOA", "MX", "ANY"])
+def test_a_container_says_nothing_about_the_top_level_domain_of_its_name(answers: Answers, kind: str) -> None:
+    assert ask(answers, "web", kind) is NoAnswer.FORWARD
+    assert ask(answers, "many", "AAAA").authority == []
 
 
-def test_an_error_is_made_without_reading_the_query() -> None:
+@pytest.mark.parametrize(
+    ("packet", "code"),
+    [
+        ("0100 0000 0000 0000 0000", "FORMERR"),
+        ("0100 0001 0000 0000 0000", "FORMERR"),
+        ("0100 0002 0000 0000 0000 00 0001 0001 00 0001 0001", "FORMERR"),
+        ("2800 0001 0000 0000 0000 00 0006 0001", "NOTIMP"),
+        ("0100 0001 0000 0000 0001 00 0001 0001 00 0029 0200 0001 0000 0000", "BADVERS"),
+    ],
+)
+def test_a_query_that_cannot_be_answered_gets_its_error(answers: Answers, packet: str, code: str) -> None:
+    found = answered(answers, bytes.fromhex(f"1234 {packet}"))
+
+    assert (found.id, dns.rcode.to_text(found.rcode())) == (0x1234, code)
+
+
+def test_each_use_of_a_cached_answer_begins_with_another_address(answers: Answers) -> None:
+    query = dns.message.make_query("many", "A").to_wire()
+    reply = answers.to(query, KNOWN, over_tcp=False)
+
+    assert len({dns.message.from_wire(reply.to(query)).answer[0][0] for _ in range(100)}) == 100
+
+
+@pytest.mark.parametrize(
+    ("kind", "address", "is_loopback"),
+    [("A", "127.0.1.1", True), ("AAAA", "::1", True), ("A", "10.0.0.127", False), ("AAAA", "fd00::1", False)],
+)
+def test_a_loopback_address_is_found_behind_an_alias(kind: str, address: str, is_loopback: bool) -> None:
+    answer = dns.message.make_response(dns.message.make_query("www.example.org", kind))
+    answer.answer.append(dns.rrset.from_text("www.example.org.", 1, "IN", "CNAME", "host.example.org."))
+    answer.answer.append(dns.rrset.from_text("host.example.org.", 1, "IN", kind, address))
+
+    assert (has_loopback(answer.to_wire()), has_loopback(answer.to_wire()[:40])) == (is_loopback, False)
+
+
+def test_an_error_is_made_for_any_query() -> None:
     """The cache knows a query without its id, and a name can point into the id."""
     unreadable = bytes.fromhex("4000 0100 0001 0000 0000 0000 c000 0001 0001")
     query = dns.message.make_query("example.org", "A", use_edns=0)
@@ -93,15 +156,16 @@ def test_a_truncated_answer_has_as_many_records_as_fit_in_changing_order(answers
     assert list(plain.answer[0]) != list(again.answer[0])
 
 
-def test_no_packet_raises_an_error(answers: Answers) -> None:
+def test_every_answer_to_a_damaged_query_can_be_read(answers: Answers) -> None:
     draw = random.Random(1)
     names = "web.ringipam.internal", "7.0.32.10.in-addr.arpa", "many", "example.org"
     queries = [dns.message.make_query(name, "A", use_edns=edns).to_wire() for name in names for edns in (-1, 0)]
-    answered = 0
+    count = 0
     for _ in range(10_000):
         packet = bytearray(draw.choice(queries))
         for _ in range(draw.randint(1, 3)):
             packet[draw.randrange(len(packet))] = draw.randrange(256)
-        answered += isinstance(answers.to(bytes(packet[: draw.randint(5, 120)]), over_tcp=False), bytes)
+        query = bytes(packet[: draw.randint(5, 120)])
+        count += is_query(query) and not query[2] & 0x78 and not isinstance(answered(answers, query), NoAnswer)
 
-    assert answered > 100
+    assert count > 100

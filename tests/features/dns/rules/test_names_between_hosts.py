@@ -62,6 +62,19 @@ def test_each_kind_of_lease_has_its_names() -> None:
     assert names(world) == {"web-1", "api.shop", "my_db", "nerd", "one", "two", "ann", "m1"}
 
 
+def test_a_name_with_names_below_it_exists_as_long_as_they_do() -> None:
+    world = cluster()
+    lookups = serve(world)
+
+    start(world, "h2", "c", dns="a.b.shop")
+    world.run_for(AGREED_MS)
+    assert [lookups.has_below(name) for name in ("shop", "b.shop", "a.b.shop", "hop")] == [True, True, False, False]
+
+    answer(world, "h2", Release("c"))
+    world.run_for(AGREED_MS)
+    assert not lookups.has_below("shop")
+
+
 def test_an_engine_names_only_addresses_that_are_leased_on_its_host() -> None:
     world = cluster()
     lookups, foreign = serve(world), start(world, "h3", "_")
@@ -70,7 +83,7 @@ def test_an_engine_names_only_addresses_that_are_leased_on_its_host() -> None:
 
     answer(world, "h2", NameContainers({address: Endpoint(frozenset(found)) for address, found in told.items()}))
     world.run_for(AGREED_MS)
-    assert (names(world), lookups.names(own)) == ({"own", "shell", "inside"}, {"own", "shell"})
+    assert (names(world), lookups.name(own)) == ({"own", "shell", "inside"}, "shell")
 
     answer(world, "h2", Release("b"))
     world.run_for(AGREED_MS)
@@ -128,7 +141,7 @@ def test_a_restart_replaces_a_table_of_several_pages_as_a_whole() -> None:
     answer(world, "h2", NameContainers(many))
     world.run_for(10_000)
 
-    assert names(world) == {name for found in many.values() for name in found}
+    assert names(world) == {name for found in many.values() for name in found.names}
 
 
 def test_a_new_table_waits_for_the_engines_and_they_are_read_only_while_it_is_wanted() -> None:

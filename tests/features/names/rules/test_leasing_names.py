@@ -181,7 +181,7 @@ def test_dns_follows_the_sets() -> None:
     done(world, "h3", add())
     done(world, "h3", claim("web-007", "late"))
     world.run_for(2_000)
-    assert [lookups.names(one.at) - {"c", "u"} for one in early] == [{f"web-{one.at % 64:03}"} for one in early]
+    assert [{*lookups.names(one.at)} - {"c", "u"} for one in early] == [{f"web-{one.at % 64:03}"} for one in early]
     assert lookups.addresses("web-007") == {parse_address("10.0.0.71")}
 
     done(world, "h3", Release("late"))

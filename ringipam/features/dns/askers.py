@@ -1,0 +1,115 @@
+"""Tells by its address who asks: whether it gets an answer, which names it finds, and which servers get the rest.
+
+The resolver of this host may send our own queries back. So the host's questions never go to a server on this host, and
+a container's questions never go to that container.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from ringipam.features.dns import resolvers
+from ringipam.features.dns.docker_watch import DockerWatch
+from ringipam.features.dns.requests import AllLookups, Lookups
+from ringipam.features.dns.resolvers import SERVERS_MAX, NameServer
+from ringipam.kernel.addresses import AddressTable, Interface
+from ringipam.kernel.links import link_name
+from ringipam.model.address import Cidr, parse_address, to_address
+from ringipam.model.config import Config
+
+DOCKER_BRIDGES = re.compile(r"docker0|docker_gwbridge|br-[0-9a-f]{12}")
+
+
+class Asker(NamedTuple):
+    address: int
+    is_this_host: bool
+    devices: tuple[int, ...]
+    """The interfaces in whose subnets it is."""
+    seen: Lookups | None
+    sight: int
+    """The same number for all askers that find the same names."""
+
+
+class Askers:
+    def __init__(self, config: Config, table: AddressTable, docker: DockerWatch) -> None:
+        self.lookups: AllLookups | None = None
+        """None until the core has answered."""
+        self._table, self._docker = table, docker
+        self._own = NameServer(*config.dns_endpoint)
+        self._chosen = [NameServer(*endpoint) for endpoint in config.dns_upstream_endpoints]
+        self._ranges: Sequence[Cidr] = ()
+        self._known: dict[str, Asker | None] = {}
+        self._sights: dict[Lookups | None, int] = {}
+        self._servers: dict[int, list[NameServer]] = {}
+        self._of_the_host: dict[bool, list[NameServer]] = {}
+        """Whether the host itself asks → what its files say."""
+
+    def __len__(self) -> int:
+        return len(self._known)
+
+    def forget(self, ranges: Sequence[Cidr]) -> None:
+        self._ranges, self._known, self._sights, self._servers, self._of_the_host = ranges, {}, {}, {}, {}
+
+    def at(self, sender: str) -> Asker | None:
+        """Return None for a stranger."""
+        if sender not in self._known:
+            self._known[sender] = self._identified(parse_address(sender.partition("%")[0]))
+        return self._known[sender]
+
+    def _identified(self, address: int) -> Asker | None:
+        is_managed = any(address in whole.range for whole in self._ranges)
+        beside = [one for one in self._interfaces() if address in one.network[0].range]
+        own = [one.address for one in beside]
+        is_this_host = to_address(address).is_loopback or address in own
+        if not (is_this_host or is_managed or beside):
+            return None
+        # The machines on the network of --dns-listen find what the host finds.
+        is_host = is_this_host or (self._own.address in own and not is_managed)
+        seen = self.lookups and self.lookups.seen_from(address, is_host=is_host)
+        sight = self._sights.setdefault(seen, len(self._sights))
+        return Asker(address, is_this_host, tuple(one.device for one in beside), seen, sight)
+
+    def _interfaces(self) -> list[Interface]:
+        with suppress(OSError):  # in a shortage
+            return [one.interface for one in self._table.read()]
+        return []
+
+    # ── upstream servers ─────────────────────────────────────────────────────────────────────────
+
+    def servers_for(self, asker: Asker) -> list[NameServer]:
+        if asker.address not in self._servers:
+            if asker.is_this_host:
+                servers = self.for_the_host()
+            else:
+                former = self._docker.former_servers() if self._is_of_docker(asker) else []
+                usual = self._chosen or former or self._read(as_host=False)
+                servers = [one for one in usual if one != self._own and one.address != asker.address]
+            self._servers[asker.address] = servers[:SERVERS_MAX]
+        return self._servers[asker.address]
+
+    def for_the_host(self) -> list[NameServer]:
+        own = {one.address for one in self._interfaces()}
+        return [one for one in self._chosen or self._read(as_host=True) if not one.is_local(own)]
+
+    def only_local(self) -> list[NameServer]:
+        """Return the host's servers if all of them run on this host, so that its own questions are refused."""
+        own = {one.address for one in self._interfaces()}
+        servers = [one for one in self._chosen or resolvers.of_the_host() if one != self._own]
+        return servers if all(one.is_local(own) for one in servers) else []
+
+    def in_use(self) -> list[NameServer]:
+        return self._chosen or [*self._docker.former_servers(), *resolvers.of_the_host(), *resolvers.for_containers()]
+
+    def _read(self, *, as_host: bool) -> list[NameServer]:
+        if as_host not in self._of_the_host:
+            self._of_the_host[as_host] = resolvers.of_the_host() if as_host else resolvers.for_containers()
+        return self._of_the_host[as_host]
+
+    def _is_of_docker(self, asker: Asker) -> bool:
+        with suppress(OSError):  # the interface has gone
+            if any(DOCKER_BRIDGES.fullmatch(link_name(self._table.netlink, one)) for one in asker.devices):
+                return True
+        return self._docker.has(asker.address)
