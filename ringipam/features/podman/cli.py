@@ -11,7 +11,7 @@ from ringipam.terminal.arguments import JSON, TIMEOUT, Commands, add_command, ad
 NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}")
 CREATE = (
     "Run it as root, on each host. It leases a block for this host, and makes an ordinary bridge network of it. If the"
-    " network exists, its lease is renewed where it is missing, and nothing else changes."
+    " network exists, its lease is renewed where it is missing, and it gets the daemon's DNS server if it has none."
 )
 REMOVE = "Run it as root. It is refused while containers use the network."
 

@@ -13,9 +13,10 @@ from ringipam import Client
 from ringipam.client.address import daemon_address
 from ringipam.client.tunnels import tunnel_mtu
 from ringipam.errors import NotFoundError, RequestError, RingIpamError
-from ringipam.features.podman import program
+from ringipam.features.podman import program, resolver
 from ringipam.features.podman.networks import DAEMON_LABEL, DIRECTORY, HOLDER, Network, stored
 from ringipam.features.podman.program import podman
+from ringipam.features.podman.resolver import Resolver
 from ringipam.kernel import advertisements
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.netlink import Netlink
@@ -35,20 +36,22 @@ def create(options: Namespace) -> None:
         if podman("info", "--format", "{{.Host.NetworkBackend}}").strip() != "netavark":
             raise RequestError("this Podman uses CNI: run `ringipam cni install`, which makes the network `ringipam`")
         network = blocks.network()
-        is_new = network is None
+        is_changed = is_new = network is None
         if network is None:
             subnets = _make_network(blocks, options)
         else:
             subnets = network.blocks
             blocks.lease_again(network)
+            is_changed = resolver.connect(network, blocks.resolver)
             if options.block or options.pool or options.mtu or (options.ipv6 and subnets[-1].family == 4):
                 warn(f"{options.name} exists, so it stays as it is: to change it, remove it first")
         blocks.release_unused()  # of an interrupted command with other options
+        names = [resolver.advice(made, blocks.resolver)] if blocks.resolver and (made := blocks.network()) else []
     shown = [str(subnet) for subnet in subnets]
     state = "created the Podman network {} with {}" if is_new else "the Podman network {} exists, with {}"
     warnings = advertisements.warnings() if any(one.family == 6 for one in subnets) else []
-    result = {"network": options.name, "subnets": shown, "changed": is_new, "warnings": warnings}
-    print_answer(options, result, state.format(options.name, " and ".join(shown)))
+    result = {"network": options.name, "subnets": shown, "changed": is_changed, "warnings": warnings}
+    print_answer(options, result, state.format(options.name, " and ".join(shown)), *names)
     for text in () if options.json else warnings:
         warn(f"warning: {text}")
 
@@ -61,7 +64,8 @@ def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
         if mtu := options.mtu or blocks.tunnel_mtu() or _mtu_of_the_way_out(subnets):
             settings.append(f"--opt=mtu={mtu}")
         waits_for("Podman")
-        podman("network", "create", *settings, *_joining(subnets, blocks.networks), options.name)
+        settings += _joining(subnets, blocks.networks) or resolver.options(blocks.resolver)
+        podman("network", "create", *settings, options.name)
     except RingIpamError:
         with suppress(RingIpamError):
             if options.name not in [one.name for one in _networks()]:  # so Podman never had these blocks from us
@@ -137,6 +141,10 @@ class _Blocks:
 
     def leases(self) -> list[Lease]:
         return [lease for lease in with_helpers(self._daemon.lookup(self._holder)) if lease.class_ == BLOCK]
+
+    @cached_property
+    def resolver(self) -> Resolver | None:
+        return resolver.resolver_of(self._daemon)
 
     def tunnel_mtu(self) -> int | None:
         return tunnel_mtu(self._daemon)

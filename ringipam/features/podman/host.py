@@ -1,7 +1,8 @@
-"""Warns of a Podman network whose block has no lease."""
+"""Warns of a Podman network whose block has no lease, or whose containers have no names."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -33,8 +34,15 @@ async def open_host(host: Host) -> AsyncIterator[None]:
 
 
 async def warnings(host: Host) -> list[str]:
-    found = []
-    for network in (one for one in stored() if one.is_of(host.config.socket)):
+    config, found = host.config, []
+    networks = [one for one in stored() if one.is_of(config.socket)]
+    sockets = (path for path in config.watched if "docker" not in path.name)
+    if networks and config.dns and not any(map(os.path.exists, sockets)):
+        found.append(
+            "Podman's containers have no names in DNS, as the daemon cannot read Podman's API: run `ringipam setup"
+            " --read-podman-api`, or for a daemon of root `systemctl enable --now podman.socket`"
+        )
+    for network in networks:
         name = network.name
         leases = (await answer_to(host.node, Leases(HOLDER + name, own=True))).leases
         if (blocks := network.unleased(list(leases))) and network in stored():  # it may have been removed meanwhile

@@ -27,6 +27,8 @@ class Network(msgspec.Struct):
     name: str
     subnets: list[_Subnet] | None = None
     labels: dict[str, str] | None = None
+    dns_enabled: bool = False
+    network_dns_servers: list[str] | None = None
 
     @property
     def blocks(self) -> list[Cidr]:

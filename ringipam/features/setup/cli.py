@@ -78,8 +78,12 @@ def add_commands(commands: Commands) -> None:
             "--read-docker-api",
             "let the daemon read Docker's API, to free addresses that Docker forgets. That equals root on this host",
         ),
+        flag(
+            "--read-podman-api",
+            "let the daemon read Podman's API, for the names of its containers. That equals root on this host",
+        ),
         flag("--cni", "run `ringipam cni install`, for containerd or CRI-O"),
-        flag("--dns", "serve the names of containers by DNS. Those of Docker need --read-docker-api"),
+        flag("--dns", "serve the names of containers by DNS. They need --read-docker-api or --read-podman-api"),
         flag("--docker-bridge", "with --dns: run `ringipam dns connect-docker`, for a plain `docker run`"),
         flag("--page", "serve the page on loopback, with a token that can only read"),
         argument(

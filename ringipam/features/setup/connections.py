@@ -1,4 +1,4 @@
-"""What `setup` connects beside the service, and `uninstall` disconnects: Docker, CNI, DNS and the page.
+"""What `setup` connects beside the service, and `uninstall` disconnects: Docker, Podman, CNI, DNS and the page.
 
 Each connection is missing, or is left as it is. Its settings are a file of its own beside the configuration, which
 takes precedence and is never edited. So a later `setup` can add what was declined, or installed since.
@@ -22,7 +22,7 @@ import tomli_w
 from ringipam.api import legacy
 from ringipam.errors import RequestError
 from ringipam.features import FEATURES
-from ringipam.features.setup import service
+from ringipam.features.setup import podman_api, service
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import CONFIG, DIRECTORY, Record, Step, digest
 from ringipam.kernel.addresses import IP_FREEBIND, LOOPBACK, delete_address
@@ -36,7 +36,7 @@ from ringipam.terminal.unit import program
 
 HEADER = f"# Written by `ringipam setup`, and removed by `uninstall`. Make your changes in {CONFIG}.\n"
 DOCKER_SETTINGS, PAGE_SETTINGS = additions(CONFIG) / "docker.toml", additions(CONFIG) / "page.toml"
-DNS_SETTINGS = additions(CONFIG) / "dns.toml"
+DNS_SETTINGS, PODMAN_SETTINGS = additions(CONFIG) / "dns.toml", additions(CONFIG) / "podman.toml"
 BRIDGE_COPY = Path("/etc/docker/daemon.json.before-ringipam")
 """It exists while the default bridge is connected."""
 BRIDGE_QUESTION = "Give a plain `docker run` an address of the cluster, and names (you will have to restart Docker)"
@@ -49,6 +49,10 @@ TOKEN = DIRECTORY / "read-token"
 API_QUESTION = (
     "Docker forgets addresses when it is killed. The daemon frees them if it may read Docker's API, but that right"
     " equals root on this host. Grant it"
+)
+NAMES_QUESTION = (
+    "{0}'s containers get names only if the daemon may read {0}'s API, but that right equals root on this host."
+    " Grant it"
 )
 
 
@@ -66,6 +70,8 @@ class Connections:
         """For --json. It includes what an earlier `setup` has connected."""
         self.next_steps: list[str] = []
         self._has_installed_cni = False
+        self._has_chosen_dns: bool = options.dns
+        """In this run. Then the answer to what DNS needs is yes by default."""
         has_docker = find_program("dockerd") is not None
         if has_docker and not options.no_docker:
             self._docker()
@@ -74,7 +80,11 @@ class Connections:
         self._cni(is_likely=not has_docker)  # Docker has a containerd of its own
         if find_program("podman") and "podman" in FEATURES:
             self.next_steps.append("for Podman: ringipam podman create NAME")
-        if "dns" in FEATURES and self._dns():
+        has_dns = "dns" in FEATURES and self._dns()
+        if "docker" in self.connected and not service.is_of_root():
+            self._docker_settings(has_dns=has_dns)
+        self._podman_api(has_dns=has_dns)
+        if has_dns:
             self._docker_bridge()
         elif options.docker_bridge:
             raise RequestError("--docker-bridge needs --dns")
@@ -100,19 +110,24 @@ class Connections:
         if self._own.get("docker_plugin", DRIVER) == DRIVER and not SPEC.exists():
             write = partial(self._record.write, SPEC, f"unix://{DRIVER}\n".encode())
             self.before_the_start.append(Step(f"connect Docker: write {SPEC}", write))
+        if self._reads_docker_api("" if self._options.dns or DNS_SETTINGS.exists() else API_QUESTION):
+            self.connected.append("docker-api")
+
+    def _docker_settings(self, *, has_dns: bool) -> None:
+        question = NAMES_QUESTION.format("Docker")
+        if has_dns and "docker-api" not in self.connected and self._reads_docker_api(question):
+            self.connected.append("docker-api")
         settings = {} if "docker_plugin" in self._own else {"docker_plugin": str(DRIVER)}
         there = read_settings(DOCKER_SETTINGS, Config) if DOCKER_SETTINGS.exists() else None
-        if self._reads_docker_api():
-            self.connected.append("docker-api")
-        elif "docker_plugin" not in self._own:
+        if "docker-api" not in self.connected and "docker_plugin" not in self._own:
             settings["docker_api"] = "none"
         if settings and (there is None or ("docker_api" in there and "docker_api" not in settings)):
             self.change_the_daemon = True
             write = partial(self._write_settings, DOCKER_SETTINGS, settings)
             self.before_the_start.append(Step(f"write {DOCKER_SETTINGS}", write))
 
-    def _reads_docker_api(self) -> bool:
-        """Whether the daemon is to read the API. Adds the step that lets it."""
+    def _reads_docker_api(self, question: str) -> bool:
+        """Whether the daemon is to read the API. Adds the step that lets it. Without a question, it asks nothing."""
         is_given, group = self._options.read_docker_api, _docker_group()
         if "docker_api" in self._own or group is None:
             if is_given:
@@ -121,7 +136,7 @@ class Connections:
             return False
         if service.USER in group.gr_mem and not _says_no_api():
             return True
-        if not self._wants(is_given, API_QUESTION):
+        if not (is_given or (question and self._wants(False, question, default=self._has_chosen_dns))):
             return False
         if service.USER not in group.gr_mem:
             self.change_the_daemon = True
@@ -133,6 +148,32 @@ class Connections:
         self._record.docker_group, self._record.restart_is_due = group, True
         self._record.save()
         service.run("gpasswd", "--add", service.USER, group)
+
+    # ── Podman ───────────────────────────────────────────────────────────────────────────────────
+
+    def _podman_api(self, *, has_dns: bool) -> None:
+        is_given, podman = self._options.read_podman_api, find_program("podman")
+        if PODMAN_SETTINGS.exists():
+            self.connected.append("podman-api")
+        elif podman is None or (why := self._against_podman_api()):
+            if is_given:
+                raise RequestError(f"{why if podman else 'Podman is not installed'}: leave out --read-podman-api")
+        elif is_given or (
+            has_dns and self._wants(False, NAMES_QUESTION.format("Podman"), default=self._has_chosen_dns)
+        ):
+            self.change_the_daemon = True
+            write = partial(self._write_settings, PODMAN_SETTINGS, {"watch": [str(podman_api.SOCKET)]})
+            self.before_the_start += podman_api.granting(self._record, podman), Step(f"write {PODMAN_SETTINGS}", write)
+            self.connected.append("podman-api")
+        elif has_dns:
+            self._dialogue.warn(["Podman's containers have no names in DNS until you run `setup --read-podman-api`"])
+
+    def _against_podman_api(self) -> str:
+        if "watch" in self._own:
+            return f"{CONFIG} sets watch"
+        if not service.has_systemd():
+            return "systemd does not run here"
+        return "a daemon of root needs only `systemctl enable --now podman.socket`" if service.is_of_root() else ""
 
     # ── CNI ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -177,7 +218,7 @@ class Connections:
                 return False
             if not self._wants(self._options.dns, "Let containers of all hosts find each other by name (DNS)"):
                 return False
-            self.change_the_daemon = True
+            self.change_the_daemon = self._has_chosen_dns = True
             write = partial(self._write_settings, DNS_SETTINGS, {"dns": True})
             self.before_the_start.append(Step(f"serve DNS: write {DNS_SETTINGS}", write))
         self.connected.append("dns")
@@ -193,7 +234,7 @@ class Connections:
             self._dialogue.warn(["Docker's containers have no names in DNS until you run `setup --read-docker-api`"])
         if BRIDGE_COPY.exists():
             self.connected.append("docker-bridge")
-        elif self._wants(self._options.docker_bridge, BRIDGE_QUESTION):
+        elif self._wants(self._options.docker_bridge, BRIDGE_QUESTION, default=self._has_chosen_dns):
             self.after_the_start.append(Step("run `ringipam dns connect-docker`", self._connect_bridge))
 
     def _connect_bridge(self) -> None:
@@ -201,6 +242,8 @@ class Connections:
         command = [*program(), "dns", "connect-docker", "--socket", str(SYSTEM_SOCKET), "--json"]
         try:
             shown = json.loads(service.run(*command, "--dry-run"))
+            self._dialogue.warn(text for text in shown["warnings"] if "Docker's API" not in text)
+            self._dialogue.say(shown["note"])
             if self._dialogue.can_ask:
                 for key in "bip", "dns", "dns-search":
                     self._dialogue.say(f'  "{key}": {json.dumps(shown[key])}')

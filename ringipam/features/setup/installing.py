@@ -23,7 +23,7 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features import FEATURES
-from ringipam.features.setup import checks, greetings, paths, routers, service, tunnels
+from ringipam.features.setup import checks, greetings, paths, routers, service, trial, tunnels
 from ringipam.features.setup.connections import Connections
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step, alone_as_root, digest
@@ -175,7 +175,9 @@ class _Setup:
     def _new(self) -> tuple[Config, Role, Survey]:
         options, dialogue = self._options, self._dialogue
         if self._is_running:
-            raise RequestError(f"a daemon runs at {SYSTEM_SOCKET}, without {CONFIG}: stop it first")
+            raise RequestError(
+                f"a daemon runs at {SYSTEM_SOCKET}, without {CONFIG}: stop it first{trial.for_a_daemon()}"
+            )
         greetings.listen().close()
         name, kept = self._data()
         peers = _others(options.peers)
@@ -241,7 +243,8 @@ class _Setup:
         found = f"{SYSTEM_DATA} has the data of {name}, from a ring for {listed(ranges)}"
         question = f"{found}. Continue with it (never with a copy or a backup)"
         if not (options.use_data or (self._dialogue.can_ask and self._dialogue.agrees(question, default=False))):
-            raise RequestError(f"{found}: give --use-data to continue with it, unless it is a copy or a backup")
+            advice = f"give --use-data to continue with it, unless it is a copy or a backup{trial.for_data(stored)}"
+            raise RequestError(f"{found}: {advice}")
         return name, Role("join", ranges, cluster)
 
     def _returning(self, kept: Role, config: Config, survey: Survey) -> Role:
@@ -250,7 +253,8 @@ class _Setup:
         if not config.peers:
             survey.hear_callers(can_join=True)
         elif survey.role(self._options.timeout).cluster not in ("", kept.cluster):
-            raise RequestError(f"the data in {SYSTEM_DATA} is from another ring than that of the named hosts")
+            advice = trial.for_data(_stored())
+            raise RequestError(f"the data in {SYSTEM_DATA} is from another ring than that of the named hosts{advice}")
         return kept
 
     def _password(self, *, is_first: bool) -> bytes:

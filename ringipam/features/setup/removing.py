@@ -13,7 +13,7 @@ from ringipam import Client
 from ringipam.core.holders.release_rules import check_not_lent
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features import FEATURES
-from ringipam.features.setup import routers, service, tunnels
+from ringipam.features.setup import podman_api, routers, service, tunnels
 from ringipam.features.setup.connections import disconnections
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import (
@@ -60,6 +60,7 @@ def uninstall(options: Namespace) -> None:
             steps = [*_departure(options, dialogue)]
             leaves = any(step.text == LEAVE for step in steps)
             remaining = [] if leaves or options.drop_leases else leases
+            steps += podman_api.closing(record)
             steps += [*disconnections(record, dialogue, remaining, kept), *routers.resets(record, dialogue)]
             steps += [*tunnels.resets(), *_removals(record, kept)]
         elif options.delete_data and (SYSTEM_DATA / DATABASE).exists():
@@ -208,7 +209,7 @@ def _remove_routes(dialogue: Dialogue) -> None:
 def _removals(record: Record, kept: list[Path]) -> Iterator[Step]:
     if "unit" in record.made and service.UNIT.exists():
         yield Step(f"remove {service.UNIT}", _remove_unit)
-    elif str(service.DROP_IN) in record.files and service.has_systemd():
+    elif {str(service.DROP_IN), str(podman_api.DROP_IN)} & record.files.keys() and service.has_systemd():
         yield Step("reload the units of systemd", partial(service.run, "systemctl", "daemon-reload"))
     for thing, path in ("config", CONFIG), ("password", PASSWORD), ("log", service.LOG):
         if thing in record.made and path.exists() and path not in kept:

@@ -105,11 +105,20 @@ def starting(record: Record) -> Step:
 
 def restarting(record: Record) -> Step:
     def restart() -> None:
-        stop()
+        if _is_of_the_unit():  # unlike a stop, this keeps the sockets of DNS
+            run("systemctl", "daemon-reload")
+            run("systemctl", "restart", NAME)
+        else:
+            stop()
         starting(record).run()
 
     effect = "interrupts any tunnels of wireguard-go" if DROP_IN.exists() else "running containers do not notice"
     return Step(f"restart the daemon, which {effect}", restart)
+
+
+def _is_of_the_unit() -> bool:
+    """Whether systemd has started the daemon that runs."""
+    return has_systemd() and run("systemctl", "show", "--value", "-p", "MainPID", NAME).strip() == str(daemon_process())
 
 
 def _create_log() -> None:

@@ -9,7 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from installations import Installation, result
+from installations import ENVIRONMENT, PYTHON, Installation, result
 from lab import Lab, ask, until
 
 from ringipam.features import FEATURES
@@ -82,7 +82,8 @@ def test_dns_and_dockers_default_bridge_are_offered_and_undone(host: Installatio
     host.pretend_programs("dockerd")
     assert "needs --dns" in host.refuses("setup", "--docker-bridge")
     assert "no names in DNS until" in str(host.json("setup", "--dns", "--iprange", "10.9.0.0/16")["warnings"])
-    host.shell("for _ in $(seq 50); do dig +short @169.254.53.53 setup | grep -q 10.9 && exit; sleep .2; done; false")
+    result(host.start("allocate", "web", "--json"))
+    host.shell("for _ in $(seq 50); do dig +short @169.254.53.53 web | grep -q 10.9 && exit; sleep .2; done; false")
 
     terminal = host.type("setup", "--read-docker-api", *["--page"] * ("page" in FEATURES))
     for question in "a plain `docker run`", "continue?", "Write this into /etc/docker/daemon.json":
@@ -94,8 +95,41 @@ def test_dns_and_dockers_default_bridge_are_offered_and_undone(host: Installatio
 
     assert "ringipam dns disconnect-docker" in host.refuses("uninstall")
     host.json("dns", "disconnect-docker")
-    host.json("uninstall", "--delete-data")
+    host.json("uninstall", "--delete-data", "--drop-leases")
     assert (ours(host), "169.254" in host.shell("ip address")) == ([], False)
+
+
+@pytest.mark.feature("dns")
+def test_whoever_chooses_dns_is_asked_again_for_dockers_api(host: Installation) -> None:
+    host.pretend_programs("dockerd")
+    terminal = host.type("setup", "--iprange", "10.9.0.0/16", *["--page"] * ("page" in FEATURES))
+    terminal.answer("Other hosts", "")
+    if "routes" in FEATURES:
+        terminal.answer("encrypted tunnels", "n")
+    answers = ("Docker forgets", ""), ("by name (DNS)", "y"), ("get names only if", ""), ("a plain `docker run`", "n")
+    for question, answer in (*answers, ("continue?", "y")):
+        terminal.answer(question, answer)
+
+    assert terminal.end() == 0, terminal.screen
+    assert "docker" in groups_of_the_daemon(host)
+    assert "Podman is not installed" in host.refuses("setup", "--read-podman-api")
+
+
+@pytest.mark.feature("dns")
+def test_the_printed_commands_clear_a_trial(host: Installation) -> None:
+    (host.root / "mnt/bin/ringipam").write_text(f'#!/bin/sh\nexec {PYTHON} -m ringipam "$@"\n')
+    host.shell("chmod +x /mnt/bin/ringipam")
+    host.pretend_programs("systemctl")
+    trial = host.start("launch", "--dns", "--iprange", "10.1.0.1/16")
+    host.json("dns", "connect-docker")
+    assert f"kill {trial.pid} &&" in host.refuses("setup", "192.168.77.2")
+    trial.terminate()
+    trial.communicate(timeout=60)
+
+    commands = host.refuses("setup", "192.168.77.2").partition("clear it with: ")[2]
+    host.shell(f"export {' '.join(map('='.join, ENVIRONMENT.items()))}; set +e; exec >/mnt/log 2>&1; {commands}")
+
+    assert host.json("setup", "--iprange", "10.9.0.0/16")["ranges"] == ["10.9.0.0/16"]
 
 
 @pytest.mark.feature("page", "dns")
