@@ -14,12 +14,14 @@ import json
 import os
 import random
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from itertools import count, pairwise
 from pathlib import Path
 from statistics import median_low
 from types import FrameType
 from typing import Any
+
+import trio
 
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Rumour
@@ -40,7 +42,7 @@ HOSTS, CHANGES, BLOCK, RUMOUR_MAX = 30, 51, 64, 200
 LOOPBACK = 1
 
 
-def instructions(function: Callable[[], object]) -> int:
+async def instructions(function: Callable[[], Awaitable[None]]) -> int:
     counted = 0
 
     def traced(frame: FrameType, event: str, _: object) -> Any:
@@ -53,13 +55,13 @@ def instructions(function: Callable[[], object]) -> int:
     sys._getframe().f_trace_opcodes = True  # Python 3.12 needs one such frame beforehand
     sys.settrace(traced)
     try:
-        function()
+        await function()
     finally:
         sys.settrace(before)
     return counted
 
 
-def measure(netlink: Netlink, ranges: int) -> dict[str, int]:
+async def measure(netlink: Netlink, ranges: int) -> dict[str, int]:
     chance, numbers, solo = random.Random(ranges), count(2), Solo(str(RANGE))
     peers = [f"h{number}.{number:012x}" for number in range(1, HOSTS + 1)]
     solo.link(peers[0])
@@ -76,15 +78,15 @@ def measure(netlink: Netlink, ranges: int) -> dict[str, int]:
     for first in range(0, len(spans), RUMOUR_MAX):
         give(*spans[first : first + RUMOUR_MAX])
     follower = Follower(solo, netlink, {peer.partition(".")[0]: LOOPBACK for peer in peers})
-    follower.follow()
+    await follower.follow()
     found = {"ranges": len(list(solo.peer.ring.segments(*RANGE.range))), "routes": len(routes(netlink))}
 
-    def change() -> None:
+    async def change() -> None:
         start = chance.choice(starts)
         give((start, start + BLOCK))
-        follower.follow()
+        await follower.follow()
 
-    counts = [instructions(change) for _ in range(CHANGES)]
+    counts = [await instructions(change) for _ in range(CHANGES)]
     return found | {"instructions": median_low(counts), "most": max(counts)}
 
 
@@ -101,7 +103,7 @@ def main() -> None:
     try:
         with inside(namespace, Netlink) as netlink:
             set_up(netlink, "lo")
-            found = [measure(netlink, ranges) for ranges in options.ranges]
+            found = [trio.run(measure, netlink, ranges) for ranges in options.ranges]
     finally:
         remove_namespace(namespace)
     if options.json:

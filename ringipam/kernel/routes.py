@@ -9,7 +9,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from ringipam.kernel.links import mtu_of
+from ringipam.kernel.addresses import DELETE_ADDRESS
+from ringipam.kernel.links import DELETE_LINK, NEW_LINK, UP, mtu_of
 from ringipam.kernel.netlink import (
     CREATE,
     DUMP,
@@ -46,8 +47,8 @@ BACKSTOP = METRIC + 1
 that goes, as when `wireguard-go` ends with the service. The default route would then carry the packets unencrypted."""
 
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
-LOSSES = 16, 17, 21
-"""The messages of a changed link, a deleted link and a deleted address. Each has the interface at byte 4."""
+SECONDARY = 0x1
+"""The flag of an IPv4 address whose network the interface has already."""
 FAMILIES = socket.AF_INET, socket.AF_INET6
 SO_RCVBUFFORCE = 33
 DESTINATION, DEVICE, GATEWAY, PRIORITY, SOURCE, METRICS, HOPS, TABLE, VIA = 1, 4, 5, 6, 7, 8, 9, 15, 18
@@ -135,7 +136,19 @@ class Notices(NamedTuple):
     routes: list[tuple[bool, Route]]
     """The routes of the main table that were added (True) or deleted."""
     devices: set[int]
-    """The interfaces that have changed, or have lost an address."""
+    """The interfaces that are down or gone, or have lost a network."""
+    thinned: set[int]
+    """Those that have lost a single address, or a further one of a network."""
+
+    def take(self, kind: int, entry: bytes) -> None:
+        """Take a message about a link or an address. Each has the interface at byte 4."""
+        if kind == DELETE_ADDRESS:
+            family, length, flags, _, device = struct.unpack_from("=BBBBi", entry)
+            is_single = length == 128 if family == socket.AF_INET6 else length == 32 or flags & SECONDARY
+            (self.thinned if is_single else self.devices).add(device)
+        elif kind in (NEW_LINK, DELETE_LINK):
+            device, flags = struct.unpack_from("=iI", entry, 4)
+            self.devices.update([device] if kind == DELETE_LINK or not flags & UP else [])
 
 
 class NetworkChanges(Changes):
@@ -151,12 +164,12 @@ class NetworkChanges(Changes):
         """
         if (received := self._receive()) is None:
             raise BufferError
-        found, port, has_any = Notices([], set()), own.port, False
+        found, port, has_any = Notices([], set(), set()), own.port, False
         for data in received:
             for kind, _, entry in messages(data):
                 if kind not in (NEW_ROUTE, DELETE_ROUTE):
                     has_any = True
-                    found.devices.update(struct.unpack_from("=i", entry, 4) if kind in LOSSES else ())
+                    found.take(kind, entry)
                 elif not port or HEADER.unpack_from(data)[4] != port:
                     has_any = True
                     found.routes.extend([(kind == NEW_ROUTE, _read(entry))] if entry[TABLE_AT] == MAIN else ())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import random
 from collections.abc import Iterator
+from itertools import count
 
 import pytest
 from support.following import Follower, key_of
@@ -17,10 +18,11 @@ from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.members import Health, Member
 from ringipam.features.routes.requests import FindRoutes
 from ringipam.features.routes.rules import NextHops
+from ringipam.features.routes.table import BATCH
 from ringipam.kernel.links import add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import NetworkChanges, Route, delete_route, put_route, routes, way_to
+from ringipam.kernel.routes import BY_HAND, NetworkChanges, Route, delete_route, put_route, routes, way_to
 from ringipam.model.address import Cidr, Range, parse_cidr
 
 pytestmark = [pytest.mark.root, pytest.mark.feature("routes")]
@@ -68,8 +70,13 @@ def looked_up(table: dict[Cidr, object], address: int) -> object:
     return table[max(matching, key=lambda prefix: prefix.prefix_len)] if matching else None
 
 
+def take_reports(follower: Follower, changes: NetworkChanges, own: Netlink) -> None:
+    for is_added, route in notices.routes if (notices := changes.read(own)) else ():
+        follower.table.note(is_added, route)
+
+
 @pytest.mark.parametrize("seed", range(10))
-def test_the_kernel_and_the_tunnel_forward_each_address_as_after_a_full_comparison(host: str, seed: int) -> None:
+async def test_the_kernel_and_the_tunnel_forward_each_address_as_after_a_full_comparison(host: str, seed: int) -> None:
     chance, solo = random.Random(seed), Solo(str(RANGE))
     solo.link(B)
     with inside(host, Netlink) as own, inside(host, Netlink) as other, inside(host, NetworkChanges) as changes:
@@ -82,10 +89,9 @@ def test_the_kernel_and_the_tunnel_forward_each_address_as_after_a_full_comparis
                 delete_route(other, chance.choice(there))
             if chance.random() < 0.2:
                 put_route(other, Route(Cidr(span(chance).start, 32), devices["b"]))
-            for is_added, route in notices.routes if (notices := changes.read(own)) else ():
-                follower.table.note(is_added, route)
+            take_reports(follower, changes, own)
 
-            follower.follow()
+            await follower.follow()
 
             wanted = made_anew(solo)
             keys = {prefix: key for key, peer in follower.peers.there.items() for prefix in peer.allowed}
@@ -93,3 +99,30 @@ def test_the_kernel_and_the_tunnel_forward_each_address_as_after_a_full_comparis
             for address in range(RANGE.start + 1, RANGE.range.end):
                 way = way_to(own, address)
                 assert (way and way.device) == devices.get(looked_up(wanted, address))
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["deleted", "replaced"])
+async def test_what_others_change_during_a_full_comparison_is_put_right(host: str, is_replaced: bool) -> None:
+    solo = Solo("10.0.0.0/24")
+    solo.link(B)
+    every_other = range(RANGE.start + 1, RANGE.start + 256, 2)
+    solo.receive(B, Rumour(1, tuple(Segment(at, at + 1, Claim(0, 9, B, B)) for at in every_other), ()))
+    with inside(host, Netlink) as own, inside(host, Netlink) as other:
+        follower = Follower(solo, own, {"b": index_of(own, "b")})
+        await follower.follow()
+        before, pauses = routes(own), count()
+        with inside(host, NetworkChanges) as changes:
+
+            def meddle() -> None:
+                if next(pauses) == 1:
+                    if is_replaced:
+                        put_route(other, before[-1]._replace(device=index_of(own, "c"), protocol=BY_HAND))
+                    else:
+                        delete_route(other, before[-1])
+                take_reports(follower, changes, own)
+
+            follower.on_pause, follower.table.is_stale = meddle, True
+            await follower.follow()
+
+        assert next(pauses) > 256 // BATCH, "requests could pass"
+        assert routes(own) == before

@@ -8,6 +8,7 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from queue import SimpleQueue
+from unittest.mock import Mock
 
 import pytest
 
@@ -208,6 +209,14 @@ def test_cold_commits_of_a_fast_disk_stay_in_the_callers_thread(disk: TimedDisk)
 @pytest.mark.parametrize("takes_s", [2 * QUICK_S, 2 * STALL_S, 2 * PAUSE_S])
 def test_a_disk_that_turns_slow_blocks_the_caller_once(disk: TimedDisk, takes_s: float) -> None:
     assert [disk.blocks(takes_s) for _ in range(100)] == [True] + [False] * 99
+
+
+def test_a_disk_that_fails_blocks_the_caller_once(disk: TimedDisk, store: Store, writer: Writer) -> None:
+    store.commit = Mock(side_effect=StoreError("the disk does not answer"))
+
+    with pytest.raises(StoreError):
+        writer.commit_here([])
+    assert not writer.commit_here([])
 
 
 def test_a_commit_that_is_neither_quick_nor_a_stall_begins_no_pause(disk: TimedDisk) -> None:

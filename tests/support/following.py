@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Callable
 
 from ringipam.core.wire.members import Tunnel
 from ringipam.features.routes.entries import Entries, Leg
@@ -19,14 +19,18 @@ class Follower:
 
     def __init__(self, solo: Solo, netlink: Netlink, devices: dict[str, int]) -> None:
         self._solo, self._number = solo, 0
-        self.table = RouteTable(netlink, _go_on, lambda: True)
+        self.on_pause: Callable[[], None] = lambda: None
+        self.table = RouteTable(netlink, self._pause, lambda: True)
         self.entries = Entries("me", self.table)
         self.entries.reframe(lambda host, *_: Leg((devices[host], None)), [])
         self.peers = Peers()
         self._owners: dict[Cidr, str] = {}
         self._hosts = [TunnelHost(name, name, "", Tunnel(1, 6783, key_of(name)), True) for name in devices]
 
-    def follow(self) -> None:
+    async def _pause(self) -> None:
+        self.on_pause()
+
+    async def follow(self) -> None:
         answer = self._solo.structs[self._solo.ask(FindRoutes(since=self._number))]
         self._number = answer.number
         for prefix, host in self.entries.take(answer).items():
@@ -36,13 +40,8 @@ class Follower:
         for prefix in list(self.entries.due):
             self.entries.pass_on(prefix)
         self.peers.changes(bytes(32), self._hosts, self._owners, {}, 0.0)
-        with suppress(StopIteration):  # it never waits
-            self.table.settle(answer.ranges, (), lambda _: False, is_exported=False).send(None)
+        await self.table.settle(answer.ranges, (), lambda _: False, is_exported=False)
 
 
 def key_of(host: str) -> bytes:
     return host.encode().ljust(32, b".")
-
-
-async def _go_on() -> None:
-    pass

@@ -45,7 +45,7 @@ from ringipam.host.strangers import foreign_next_hops
 from ringipam.host.upkeep import Problems, answer_to, running
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.opening import Opening
-from ringipam.kernel.routes import (
+from ringipam.kernel.routes import PROTOCOL, (
     NetworkChanges,
     Way,
 )
@@ -119,6 +119,8 @@ class RouteKeeper:
         self._has_hosts_in_ranges = False
         self._look_s = 0.0
         """When open connections are checked again."""
+        self._wary_s = 0.0
+        """Until then they are checked before each change, as new prefixes can still cover what had no route."""
         self._next_hops: tuple[int, ...] = ()
         self._ranges: set[Cidr] = set()
         """All ranges since the start, except retired ones. If this host leaves the ring, its routes there go."""
@@ -250,14 +252,18 @@ class RouteKeeper:
         try:
             notices = self._changes.read(self._netlink) if self._changes else None
         except BufferError:
-            return self._forget_the_kernel()
+            self._forget_the_kernel()
+            return
         if notices is None:
-            return None
+            return
         self._kernel, self._is_due = None, True
         for is_added, route in notices.routes:
-            if not self._table.note(is_added, route) and route.gateway is not None:
+            self._table.note(is_added, route)
+            if route.protocol != PROTOCOL and route.gateway is not None:
                 self._gateways = None
-        return None if self._table.devices.isdisjoint(notices.devices) else self._forget_the_kernel()
+        # The tunnel has only single addresses, and its routes go with the last one.
+        if not self._table.devices.isdisjoint(notices.devices) or self.tunnel.index in notices.thinned:
+            self._forget_the_kernel()
 
     async def _let_requests_pass(self) -> None:
         self._note_changes()  # the kernel keeps only some hundred reports, and each of our routes makes one
@@ -265,7 +271,9 @@ class RouteKeeper:
 
     async def _learn(self) -> None:
         """Ask the node for the routes. Before they cover more, and now and then, look for addresses to leave out."""
-        if await self._ask(self._next_hops) or trio.current_time() >= self._look_s:
+        if await self._ask(self._next_hops):
+            self._wary_s, self._look_s = trio.current_time() + LEARN_S, 0.0
+        if (now := trio.current_time()) >= self._look_s or (self._entries.due and now < self._wary_s):
             self._look_s, has_new = next_round_s(LOOK_S), False
             with self._problems.reporting("routes"):
                 if self._gateways is None:
@@ -360,7 +368,7 @@ class RouteKeeper:
             if not (self._entries.own or self._entries.others):
                 if not self._found.tunnels.switch:
                     self.tunnel.remove()
-                self._table.remove_kept(self._published())
+                await self._table.remove_kept(self._published())
 
     def _published(self) -> set[Cidr]:
         """A range may have been added over addresses that are unique by routes."""

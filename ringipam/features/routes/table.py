@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Container, Iterable
 from typing import TypeVar
 
+import trio
+
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import BACKSTOP, PROTOCOL, Route, delete_route, each_route, put_route, routes
+from ringipam.kernel.routes import BACKSTOP, METRIC, PROTOCOL, Route, delete_route, each_route, put_route, routes
 from ringipam.model.address import TICKETS, Cidr
 
 T = TypeVar("T")
@@ -31,6 +33,9 @@ class RouteTable:
         self._backstops: dict[Cidr, Route] = {}
         self._open: set[Cidr] = set()
         """The prefixes whose routes may not be as they are wanted."""
+        self._noted: set[tuple[Cidr, int]] = set()
+        """The prefixes and metrics of which the kernel has reported since its table was last asked for."""
+        self._changing = trio.Lock()
         self.is_stale = True
         """Whether the kernel's table must be read."""
         self.devices: set[int] = set()
@@ -53,18 +58,20 @@ class RouteTable:
         self._tunnelled.discard(prefix)
         self._open.add(prefix)
 
-    def note(self, is_added: bool, route: Route) -> bool:
-        """Take a change that others have made. Returns whether it is one of a route with our protocol number."""
-        if route.protocol != PROTOCOL:
-            return False
+    def note(self, is_added: bool, route: Route) -> None:
+        """Take a change that others have made. A route of theirs with our metric may have replaced ours."""
+        if route.protocol == PROTOCOL or route.metric in (METRIC, BACKSTOP):
+            self._noted.add((route.destination, route.metric))
+            self._know(is_added and route.protocol == PROTOCOL, route)
+            self._open.add(route.destination)
+
+    def _know(self, is_there: bool, route: Route) -> None:
         known = self._backstops if route.metric == BACKSTOP else self._there
-        if is_added:
+        if is_there:
             known[route.destination] = route
             self.devices.add(route.device)
         else:
             known.pop(route.destination, None)
-        self._open.add(route.destination)
-        return True
 
     async def settle(
         self, ranges: Collection[Cidr], spared: Container[Cidr], stays: Callable[[Cidr], bool], *, is_exported: bool
@@ -74,9 +81,10 @@ class RouteTable:
         A route that is not wanted `stays` for now if that says so. Raises OSError.
         """
         try:
-            if self.is_stale:
-                await self._read()
-            return await self._settle(ranges, spared, stays, is_exported)
+            async with self._changing:
+                if self.is_stale:
+                    await self._read()
+                return await self._settle(ranges, spared, stays, is_exported)
         except OSError:
             self.is_stale = True
             raise
@@ -91,8 +99,8 @@ class RouteTable:
         async for prefix in paced(taken, self._pause):
             self.refused.pop(prefix, None)
             if prefix in spared:
-                continue
-            if prefix in self._wanted:
+                self._open.update([prefix] if prefix in self._wanted else [])
+            elif prefix in self._wanted:
                 self.kept.add(prefix)
                 missing += self._missing(prefix)
                 bare += [self._backstops[prefix]] if prefix in self._backstops and prefix not in self._tunnelled else []
@@ -113,20 +121,27 @@ class RouteTable:
         async for route in paced(bare, self._pause):
             self._delete(route)
         self.is_unfinished = bool(foreign or self.refused)
-        return bool(missing or in_the_way or gone or bare)
+        return bool(in_the_way or gone or bare) or any(one.destination not in self.refused for one in missing)
 
-    def remove_kept(self, spared: Container[Cidr]) -> None:
-        """Remove the routes that this process has set. Raises OSError."""
-        for route in routes(self._netlink):
-            if route.destination in self.kept and route.destination not in spared:
-                delete_route(self._netlink, route)
+    async def remove_kept(self, spared: Container[Cidr]) -> None:
+        """Remove the routes that this process has set, and want none any more. Raises OSError."""
+        async with self._changing:
+            self._wanted.clear()
+            for route in routes(self._netlink):
+                if route.destination in self.kept and route.destination not in spared:
+                    self._delete(route)
 
     async def _read(self) -> None:
-        found = each_route(self._netlink)
-        self._there, self._backstops, self.devices, self.is_stale = {}, {}, set(), False
+        await self._pause()  # takes the reports that are older than the list
+        found, devices = each_route(self._netlink), set()
+        self._there, self._backstops, self._noted, self.is_stale = {}, {}, set(), False
         self._open.update(self._wanted, self.kept)
         async for route in paced(found, self._pause):
-            self.note(True, route)
+            if (route.destination, route.metric) not in self._noted:
+                self._know(True, route)
+                self._open.add(route.destination)
+            devices.add(route.device)
+        self.devices = devices
 
     def _has(self, prefix: Cidr) -> bool:
         return prefix in self._there or prefix in self._backstops
@@ -148,8 +163,7 @@ class RouteTable:
                 self.refused[prefix] = f"the kernel refuses it: {error.strerror}"
                 self._open.add(prefix)
             else:
-                (self._backstops if route.metric == BACKSTOP else self._there)[prefix] = route
-                self.devices.add(route.device)
+                self._know(True, route)
 
     async def _remove(self, prefixes: Iterable[Cidr]) -> None:
         """The shortest prefixes go first, for the same reason."""
@@ -160,7 +174,7 @@ class RouteTable:
 
     def _delete(self, route: Route) -> None:
         delete_route(self._netlink, route)
-        (self._backstops if route.metric == BACKSTOP else self._there).pop(route.destination, None)
+        self._know(False, route)
 
 
 def _is_within(prefix: Cidr, ranges: Iterable[Cidr]) -> bool:

@@ -103,7 +103,11 @@ class Writer:
 
     def _commit(self, changes: Sequence[Change], *, is_blocking: bool = False) -> None:
         began = perf_counter()
-        self._store.commit(changes)
+        try:
+            self._store.commit(changes)
+        except StoreError:
+            self._quick = 0  # a failing disk is often slow, too
+            raise
         took_s = perf_counter() - began
         if took_s < QUICK_S and is_blocking:
             return
