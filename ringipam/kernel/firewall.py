@@ -121,8 +121,8 @@ def withdraw() -> None:
             listed = _Table(program, table)
             calls = [rule for rule in listed.rules if _target(rule).startswith(PREFIX)]
             if chains := listed.our_chains() or [name + end for name in set(map(_target, calls)) for end in ENDS]:
-                removed = (f"{verb} {chain}" for verb in ("-F", "-X") for chain in chains)
-                listed.change([*(f"-D {call}" for call in calls), *removed])
+                emptied = _definitions({chain: [] for chain in chains})  # this also makes those that were only guessed
+                listed.change([*emptied, *(f"-D {call}" for call in calls), *(f"-X {chain}" for chain in chains)])
 
 
 def withdraw_family(port: int, family: int) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from argparse import Namespace
+from argparse import ArgumentTypeError, Namespace
 
 from ringipam.errors import InUseError
 from ringipam.model.address import parse_subnet
@@ -29,13 +29,19 @@ def add_commands(commands: Commands) -> None:
         "make a network, and say how containers join it",
         _create,
         name,
-        argument("--size", "LEN", "the prefix length of its subnet (20, or more in a small range)", type=int),
+        argument("--size", "LEN", "the prefix length of its subnet (20, or more in a small range)", type=_length),
         argument("--subnet", "CIDR", "exactly this subnet, also while a host is silent", type=checked(parse_subnet)),
         *DAEMON,
         epilog=CREATE,
     )
     add_command(actions, "list", "show the networks, and the hosts that are left out", _list, *DAEMON)
     add_command(actions, "remove", "remove an empty network", _remove, name, *DAEMON, epilog=REMOVE)
+
+
+def _length(text: str) -> int:
+    if not (length := text.removeprefix("/")).isdecimal() or int(length) > 128:
+        raise ArgumentTypeError(f"not a prefix length, such as 20 for 4,096 addresses of IPv4: {text!r}")
+    return int(length)
 
 
 def _create(options: Namespace) -> None:

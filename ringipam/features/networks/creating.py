@@ -71,6 +71,8 @@ class Creating(Part):
                 raise InUseError(f"the network {verb.name} exists, and has {' and '.join(map(str, subnets))}")
             self.effects.reply(request, ChangedNetworkReport(report(self, verb.name, subnets), False, []))
             return
+        if verb.size is not None and all(verb.size > whole.bits - 2 for whole in self.ranges.all):
+            raise RequestError(f"a subnet of /{verb.size} is too small for a gateway and a container")
         if verb.name in self._searches:
             self._waiting.add(request, verb.name)
             return

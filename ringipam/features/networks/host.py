@@ -56,7 +56,7 @@ WAIT_S = 10.0
 def for_this_host(config: Config) -> Config:
     """Give the host the tag of the networks' pools if it can filter. No operator can give it."""
     tags = tuple(tag for tag in config.tags if tag != TAG)
-    can_filter = config.routes != "off" and len(tags) < TAGS_MAX and _has_nftables()
+    can_filter = config.routes != "off" and len({*tags, config.name}) < TAGS_MAX and _has_nftables()
     return replace(config, tags=(*tags, TAG) if can_filter else tags)
 
 

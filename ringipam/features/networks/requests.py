@@ -1,5 +1,6 @@
 """The requests about networks, their answers, and the table `[network.NAME]` of the address plan."""
 
+import re
 from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct
@@ -10,13 +11,14 @@ from ringipam.errors import InUseError, NotReadyError, RequestError
 from ringipam.model import address
 from ringipam.model.address import Cidr, Range, parse_subnet
 from ringipam.model.lease import LeaseFilter, holder_text, is_cni_gateway, is_gateway_id
-from ringipam.model.names import check_name, names_text
+from ringipam.model.names import names_text
 from ringipam.model.networks import NETWORK, TAG, Network, Networks
 from ringipam.model.plan import POOLS_MAX, TABLES, Plan, Table
 from ringipam.model.text import typed
 
 NAMED_MAX = 3
 SUBNETS_MAX = 16
+OF_DOCKER = "bridge", "default", "host", "none"
 
 
 class _Written(Network, frozen=True, forbid_unknown_fields=True):
@@ -41,7 +43,20 @@ def _check_table(entry: _Written, plan: Plan) -> Network:
 
 TABLES[NETWORK] = Table(_Written, POOLS_MAX, _check_table)
 
-Name = Annotated[str, Outer("The name of the network.", lambda name: check_name("the name of a network", typed(name)))]
+
+def check_network_name(name: str) -> str:
+    """It is a label in DNS, as in `db.staging`, and the name of a network of Docker."""
+    if not re.fullmatch("[a-z0-9][a-z0-9_-]{0,62}", name):
+        raise RequestError(
+            f"the name of a network has up to 63 lower-case letters, digits, '-' and '_', and begins with a letter or"
+            f" digit: not {name[:80]!r}"
+        )
+    if name in OF_DOCKER:
+        raise RequestError(f"Docker keeps the name {name} for itself: choose another one")
+    return name
+
+
+Name = Annotated[str, Outer("The name of the network.", lambda name: check_network_name(typed(name)))]
 
 
 class NetworkReport(Report):
@@ -129,7 +144,7 @@ class RemoveNetwork(Request[ChangedNetworkReport], frozen=True):
                     " Docker and Podman on each host"
                 )
             if silent := sorted({*found.unreachable, *found.incomplete, *(copy.host for copy in found.copied)}):
-                raise NotReadyError(f"{names_text(silent)} may have containers in {self.name}: see `ringipam peers`")
+                raise NotReadyError(f"{names_text(silent)} did not answer, and may have containers in {self.name}")
         return await ask(DeleteNetwork(self.name))
 
 

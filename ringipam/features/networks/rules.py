@@ -29,13 +29,13 @@ from ringipam.features.networks.requests import (
     NetworkReport,
     NetworksReport,
     ShowNetworks,
+    check_network_name,
 )
 from ringipam.model.address import Cidr
 from ringipam.model.lease import is_cni_gateway
-from ringipam.model.names import names_text
+from ringipam.model.names import TAGS_MAX, names_text
 from ringipam.model.networks import DOCUMENTS, NETWORK, TAG, Networks
 from ringipam.model.plan import ABOUT, POOL_PREFIX, POOLS_MAX, Plan, table_prefixes
-from ringipam.model.text import probably_meant
 
 LOOK_MS = 2_000
 """A pool and its table can arrive one after the other, so a missing pool is restored only after this time."""
@@ -75,12 +75,27 @@ class NetworkTables(Part):
 
     def warnings(self) -> Iterator[str]:
         if self._networks and (hosts := names_text(self._left_out())):
-            yield f"{hosts} cannot keep networks apart, and neither joins nor reaches any: {LEFT_OUT}"
+            yield f"{hosts} cannot keep networks apart, and gets no new address in them: {LEFT_OUT}"
+        if self._networks and TAG not in self.settings.tags:
+            yield from self._own_warnings()
         for name, subnet in self._without_pool():
             yield (
                 f"no pool keeps other containers out of {subnet} of the network {name}: correct that with"
                 " `ringipam apply` on a host of release 0.5"
             )
+
+    def _own_warnings(self) -> Iterator[str]:
+        if self.settings.routes == "off":
+            why = "it runs with --routes off, or may not change routes"
+        elif len(self.settings.tags) >= TAGS_MAX:
+            why = f"it has no room for the tag {TAG}: give it fewer tags"
+        else:
+            why = "its daemon has found no working nft at its start: install nftables, and restart it"
+        yield f"this host is left out of the networks, as {why}"
+        subnets = self._networks.subnets.items()
+        held = (name for name, its in subnets for subnet in its if any(self.holders.leases_within(*subnet.range)))
+        if names := names_text(sorted(set(held))):
+            yield f"containers of {names} on this host may be open to all its other containers: stop them, or mend that"
 
     def _left_out(self) -> list[str]:
         """A member's tags are known once it has said something since this host's start."""
@@ -101,7 +116,7 @@ class NetworkTables(Part):
         check_may_change(self)
         known = self._networks.subnets
         if name not in known:
-            raise NotFoundError(f"there is no network {name}" + (f": {probably_meant(name, known)}" if known else ""))
+            raise NotFoundError(f"there is no network {name}: see `ringipam network list`")
         return report(self, name, known[name])
 
     def _find(self, request: int, verb: FindNetwork) -> None:
@@ -135,6 +150,8 @@ class NetworkTables(Part):
 
     def _check_plan(self, plan: Plan) -> None:
         new = Networks.in_documents(plan.table_documents()).subnets
+        for name in new.keys() - self._networks.subnets.keys():
+            check_network_name(name)
         for (name, subnets), (other, its) in combinations(new.items(), 2):
             if shared := {*subnets} & {*its}:
                 raise RequestError(f"{shared.pop()} is in the networks {name} and {other}")

@@ -45,7 +45,8 @@ from ringipam.host.strangers import foreign_next_hops
 from ringipam.host.upkeep import Problems, answer_to, running
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.opening import Opening
-from ringipam.kernel.routes import PROTOCOL, (
+from ringipam.kernel.routes import (
+    PROTOCOL,
     NetworkChanges,
     Way,
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tomllib
 from dataclasses import replace
 
 import pytest
@@ -13,7 +14,7 @@ from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestError, RingIpamError
-from ringipam.features.networks.requests import CreateNetwork, DeleteNetwork, ShowNetworks
+from ringipam.features.networks.requests import CreateNetwork, DeleteNetwork, ShowNetworks, check_network_name
 from ringipam.model.address import Cidr, enclosing, parse_cidr
 from ringipam.model.lease import ROLE, VIA, gateway_id
 from ringipam.model.networks import TAG
@@ -176,3 +177,29 @@ def test_after_a_removal_hosts_release_their_gateways_of_cni() -> None:
 
     assert plan(world, "h2") == {}
     assert not world.hosts["h2"].disk.durable.leases
+
+
+def test_a_host_that_can_no_longer_filter_says_why_and_which_containers_are_open() -> None:
+    world = ring()
+    create(world, "red"), create(world, "blue")
+    leased(ask(world, "h2", Allocate("db", None, 5_000, pool="red")))
+    world.crash("h2")
+    world.hosts["h2"].settings = replace(world.hosts["h2"].settings, tags=(), routes="direct")
+    world.restart("h2")
+    world.run_for(5_000)
+
+    warnings = " ".join(ask(world, "h2", ShowStatus())["warnings"])
+
+    assert "install nftables" in warnings
+    assert "containers of red on this host may be open" in warnings
+
+
+@pytest.mark.parametrize("name", ["Shop", "shop.prod", "bridge", "_a"])
+def test_a_name_that_would_not_work_in_dns_or_docker_is_refused(name: str) -> None:
+    world = ring()
+    pool = f'[pool.shop]\ncidr = "10.32.240.0/20"\nhosts = ["{TAG}"]\n'
+    text = f'{pool}[network."{name}"]\nsubnets = ["10.32.240.0/20"]\n'
+
+    with pytest.raises(RequestError):
+        check_network_name(name)
+    assert "name" in ask(world, "h1", Apply(read_plan(tomllib.loads(text)))).message
