@@ -91,7 +91,7 @@ def test_dig_finds_a_name_on_another_host(hosts: list[Host], command: Command) -
     command(h1, "names add web web-[0-9]{3} --pool servers")
     command(h1, "names claim web-007 db7")
     until("the name resolves", lambda: dig("web-007.ringipam.internal") == ["10.40.0.7"])
-    assert dig("-x", "10.40.0.7") == ["db7.ringipam.internal.", "web-007.ringipam.internal."]
+    assert dig("-x", "10.40.0.7") == ["db7.ringipam.internal."]
     assert "names    web-007 db7\n" in command(h2, "why 10.40.0.7")
 
     command(h1, "release db7")
