@@ -180,3 +180,14 @@ def test_a_rule_that_was_deleted_while_a_host_joined_comes_back(host: str, progr
     inside(host, partial(iptables.admit, opening(2)))
 
     assert "-j RINGIPAM-6783" in output_in(host, "iptables", "-S", "FORWARD")
+
+
+@pytest.mark.needs("nft")
+def test_the_rules_are_removed_where_iptables_cannot_list_them(host: str) -> None:
+    inside(host, partial(Iptables().admit, opening(1)))
+    only_for_nft = "ip saddr . tcp dport { 198.51.100.9 . 22 } ct state new accept"
+    output_in(host, "nft", f"add chain ip filter other; add rule ip filter other {only_for_nft}")
+
+    inside(host, firewall.withdraw)
+
+    assert "RINGIPAM" not in output_in(host, "nft", "list", "ruleset")
