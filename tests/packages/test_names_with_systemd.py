@@ -151,7 +151,9 @@ def test_an_earlier_podman_network_gets_the_server_and_release_0_4_starts_again(
     host, _ = lan.hosts
     host.run("ringipam setup --yes; ringipam podman create web; ringipam setup --yes --dns")
     until("status names the API", lambda: "--read-podman-api" in str(host.warnings()))
-    host.run("ringipam setup --yes --read-podman-api; ringipam podman create web")
+    advice = host.run("ringipam setup --yes --read-podman-api; ringipam podman create web")
+    assert "169.254.53.53" not in host.run("podman network inspect web")
+    host.run(advice.split("run `")[-1].partition("`")[0])
     assert "169.254.53.53" in host.run("podman network inspect web")
     assert "--dns 169.254.53.53" in host.run("ringipam network create shop; ringipam podman create shop --pool shop")
 

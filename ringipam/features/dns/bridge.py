@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import json
 import os
+import stat
 import sys
 from argparse import Namespace
 from contextlib import suppress
@@ -69,17 +70,25 @@ def connect(options: Namespace) -> None:
         block = bridge_of(before) if copy_of(path).exists() else None
         if block is not None and not any(one.range.covers(block.range) for one in _ranges(daemon)):
             block = None
-        _check_free(path, before | {"bip": None} if block else before, flags)
+        leases = _leases(daemon)
+        is_leaving = bool(leases and copy_of(path).exists() and not block)  # a `disconnect-docker` is unfinished
+        is_ours = block or (is_leaving and before.get("bip") == _unused_bip(_ranges(daemon), leases))
+        _check_free(path, before | {"bip": None} if is_ours else before, flags)
         # An interrupted command, or a Docker that has not let go, has left a lease.
-        kept = block or next((lease.block for lease in _leases(daemon)), None)
+        kept = block or next((lease.block for lease in leases), None)
         if kept is not None and options.block not in (None, kept.prefix_len):
             raise RequestError(f"Docker has {kept} already: to change that, first run `ringipam dns disconnect-docker`")
         length = kept.prefix_len if kept else options.block or _usual_length(daemon)
         others = [one for one in before.get("dns") or () if one != server]
-        note = (read_note(path) if block else None) or Note(str(path), others)
-        facts = _facts(served, server, note, others if block else [])
-        choice = choose(facts, wants_second=options.second_server)
-        warnings = choice.warnings + _lacking_names(served, daemon)
+        is_connected = block is not None or (copy_of(path).exists() and server in (before.get("dns") or ()))
+        note = (read_note(path) if is_connected else None) or Note(str(path), others)
+        facts = _facts(served, server, note, others if is_connected else [])
+        if options.second_server is not None:
+            note.wants_second = None if options.second_server else False
+        choice = choose(facts, wants_second=options.second_server or note.wants_second)
+        known = {*choice.servers, *note.former, *note.copied, *(one.host for one in resolvers.of_the_host())}
+        note.former += [one for one in others if one not in known]  # the operator has added them since
+        warnings = choice.warnings + _lacking_names(served, daemon) + _hidden(note)
         after = before | {
             "bip": before["bip"] if block else f"(a new /{length} of the cluster)",
             "dns": choice.servers,
@@ -97,10 +106,11 @@ def connect(options: Namespace) -> None:
             leased = _lease(daemon, options, length, kept)
             after["bip"] = before["bip"] if block else f"{address_text(leased.start + 1)}/{leased.prefix_len}"
             added = (one for key in LISTS for one in after[key] if one not in (before.get(key) or ()))
-            note.copied, note.networks = sorted({*note.copied, *added}), [*facts.networks]
+            note.copied = sorted({*note.copied, *added})
+            note.networks = [*facts.networks] if choice.servers[1:] else []
             _write_note(note)
             if after != before:
-                _write(path, after, keeps_copy=block is None)
+                _write(path, after, keeps_copy=not is_connected)
     is_changed = after != before and not options.dry_run
     step = (RESTART_LIVE if after.get("live-restore") else RESTART) if is_changed else None
     state = f"wrote {path}" if is_changed else "nothing was changed"
@@ -122,6 +132,15 @@ def _lacking_names(served: NamesDict, daemon: Client) -> list[str]:
     if (api := served.get("docker_api", "")) is None:
         return [dockerd.NO_API]
     return [one for one in daemon.status()["warnings"] if api and one.startswith("DNS lacks") and api in one]
+
+
+def _hidden(note: Note) -> list[str]:
+    if not note.former or not NOTE.parent.exists() or NOTE.parent.stat().st_mode & stat.S_IXOTH:
+        return []
+    return [
+        f"only root may enter {NOTE.parent}, so the service does not learn that Docker had the name server"
+        f" {note.former[0]}: run `chmod o+x {NOTE.parent}`, or give the daemon --dns-upstream"
+    ]
 
 
 def _check_free(path: Path, settings: Settings, flags: dict[str, tuple[str, str]]) -> None:
@@ -165,7 +184,7 @@ def disconnect(options: Namespace) -> None:
             raise NotFoundError("Docker's default bridge is not connected")
         ours = [*(lease.block for lease in leases), *(_ranges(daemon) if copy.exists() else ())]
         after, block = _without_our_server(daemon, before, read_settings(copy), read_note(path)), bridge_of(before)
-        former = next((one.labels[FORMER] for one in leases if FORMER in one.labels), "") or _unused_bip(ours)
+        former = _unused_bip(ours, leases)
         moves = block is None or any(one.range.intersect(block.range) for one in ours)
         if moves:
             after["bip"] = former
@@ -199,12 +218,13 @@ def _bridge_address() -> str:
     return ""
 
 
-def _unused_bip(ours: list[Cidr]) -> str:
-    """Return the first of Docker's usual subnets that neither the cluster nor another interface has."""
+def _unused_bip(ours: list[Cidr], leases: list[Lease]) -> str:
+    """Return the bridge's former subnet, or one of Docker's usual ones, that neither the cluster nor another interface
+    has. Docker gives the former one to its next network, and would then not start with it."""
     with Netlink() as netlink:
         there = [one.network[0] for one in addresses(netlink)]
     usual = (f"172.{number}.0.1/16" for number in range(17, 32))
-    for bip in usual:
+    for bip in (*(one.labels[FORMER] for one in leases if FORMER in one.labels), *usual):
         block = enclosing(*parse_interface(bip)).range
         if not any(one.range.intersect(block) for one in (ours if bip == _bridge_address() else (*ours, *there))):
             return bip
@@ -221,9 +241,9 @@ def _without_our_server(daemon: Client, settings: Settings, former: Settings, no
         ("dns", server, [one.host for one in resolvers.of_the_host()]),
         ("dns-search", found["domain"] or Config.dns_domain, resolvers.all_search_domains()),
     ):
-        earlier = former.get(key) or []
+        earlier = [*(former.get(key) or ()), *(note.former if note and key == "dns" else ())]
         if ours in (after.get(key) or ()):
-            copied = ours, *(note.copied if note else ()), *(() if earlier else of_the_host)
+            copied = ours, *(note.copied if note else ()), *(() if former.get(key) else of_the_host)
             after[key] = list(dict.fromkeys([*earlier, *(one for one in after[key] if one not in copied)]))
             if not after[key] and key not in former:
                 del after[key]

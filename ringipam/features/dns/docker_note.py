@@ -22,6 +22,8 @@ class Note(msgspec.Struct):
     """The name servers and search domains that were taken from this host."""
     networks: list[str] = []
     """The networks that cannot reach our server, and of which the operator was told."""
+    wants_second: bool | None = None
+    """False after `--no-second-server`."""
 
 
 def read_note(file: Path | None = None) -> Note | None:

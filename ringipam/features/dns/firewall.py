@@ -9,26 +9,34 @@ from contextlib import suppress
 from ringipam.terminal.programs import find_program
 
 WAIT_S = 10
-OF_IPTABLES = r"^-P INPUT DROP|^-A INPUT .*-j (DROP|REJECT)"
+OF_IPTABLES = r"^-P INPUT DROP|^-A INPUT .*-j (DROP|REJECT)|^-A \S+ -j (DROP|REJECT)"
+"""In the chains that INPUT calls, only rules without a condition count. Others ban single senders."""
 TABLE = re.compile(r"^table (ip|inet) (\S+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
-INPUT_CHAIN = re.compile(r"^\tchain (\S+) \{([^\n]*\n[^\n]*hook input.*?)^\t\}", re.MULTILINE | re.DOTALL)
+CHAIN = re.compile(r"^\tchain (\S+) \{(.*?)^\t\}", re.MULTILINE | re.DOTALL)
+CALL = re.compile(r"(?: -j| -g|\bjump|\bgoto) ([^\s,]+)")
 NARROWING = r"saddr|iif| -s | -i "
 
 
 def opening_rule(server: str) -> str:
     """Return the command that opens the firewall for the server, or "" if nothing seems to drop its packets."""
     for program in "iptables", "iptables-legacy":
-        rules = _output(program, "--list-rules")
+        chains: dict[str, str] = {}
+        for rule, chain in re.findall(r"^(-[PA] (\S+).*\n)", _output(program, "--list-rules"), re.MULTILINE):
+            chains[chain] = chains.get(chain, "") + rule
+        rules = _reached(chains, "INPUT")
         if re.search(OF_IPTABLES, rules, re.MULTILINE) and not _is_open(rules, server):
             if "-A INPUT -j ufw-" in rules:
                 return f"ufw allow to {server} port 53"
             return "; ".join(f"{program} -I INPUT -d {server} -p {one} --dport 53 -j ACCEPT" for one in ("udp", "tcp"))
     for family, table, rules in TABLE.findall(_output("nft", "--terse", "list", "ruleset")):
         # firewalld accepts all that comes from the zone of Docker's bridges.
-        if table.startswith("ringipam") or "chain filter_IN_docker" in rules or _is_open(rules, server):
+        if table.startswith("ringipam") or "chain filter_IN_docker" in rules:
             continue
-        for chain, own_rules in INPUT_CHAIN.findall(rules):
-            if not re.search(r"\b(drop|reject)\b", own_rules):
+        chains = dict(CHAIN.findall(rules))
+        for chain in (chain for chain, own_rules in chains.items() if "hook input" in own_rules):
+            reached = _reached(chains, chain)
+            drops = re.search(r"\b(drop|reject)\b", chains[chain]) or re.search(r"^\s*(drop|reject)\b", reached, re.M)
+            if not drops or _is_open(reached, server):
                 continue
             if table == "firewalld":
                 rule = f"rule family=ipv4 destination address={server} service name=dns accept"
@@ -36,6 +44,14 @@ def opening_rule(server: str) -> str:
             rule = f"ip daddr {server} meta l4proto {{ tcp, udp }} th dport 53 accept"
             return f"nft insert rule {family} {table} {chain} '{rule}'"
     return ""
+
+
+def _reached(chains: dict[str, str], first: str) -> str:
+    """Return the rules of a chain, and of all that it calls."""
+    names = [first]
+    for name in names:
+        names += {*CALL.findall(chains.get(name, ""))}.difference(names)
+    return "".join(chains.get(name, "") for name in names)
 
 
 def _is_open(rules: str, server: str) -> bool:

@@ -107,7 +107,9 @@ class Server:
             while answer is NoAnswer.LATER:
                 await trio.sleep(LOOK_S)
                 self._expire()
-                asker = self._askers.at(sender) or asker
+                if (known := self._askers.at(sender)) is None:  # what it saw before may be another's by now
+                    break
+                asker = known
                 answer = self._at_once(query, asker, over_tcp=over_tcp)
         if isinstance(answer, bytes):
             return answer

@@ -33,6 +33,8 @@ class Upstream:
 
     def warnings(self) -> list[str]:
         silent = sorted(self._silent.intersection(self._in_use()))
+        if silent and self._silent.issuperset(self._in_use()):
+            return [f"no name server answers ({', '.join(map(str, silent))}), so containers find no outside name"]
         return [f"the name server {server} does not answer, so DNS asks it last" for server in silent]
 
     async def ask(self, query: bytes, servers: Sequence[NameServer], *, over_tcp: bool) -> bytes | None:

@@ -36,13 +36,12 @@ def create(options: Namespace) -> None:
         if podman("info", "--format", "{{.Host.NetworkBackend}}").strip() != "netavark":
             raise RequestError("this Podman uses CNI: run `ringipam cni install`, which makes the network `ringipam`")
         network = blocks.network()
-        is_changed = is_new = network is None
+        is_new = network is None
         if network is None:
             subnets = _make_network(blocks, options)
         else:
             subnets = network.blocks
             blocks.lease_again(network)
-            is_changed = resolver.connect(network, blocks.resolver)
             if options.block or options.pool or options.mtu or (options.ipv6 and subnets[-1].family == 4):
                 warn(f"{options.name} exists, so it stays as it is: to change it, remove it first")
         blocks.release_unused()  # of an interrupted command with other options
@@ -50,7 +49,7 @@ def create(options: Namespace) -> None:
     shown = [str(subnet) for subnet in subnets]
     state = "created the Podman network {} with {}" if is_new else "the Podman network {} exists, with {}"
     warnings = advertisements.warnings() if any(one.family == 6 for one in subnets) else []
-    result = {"network": options.name, "subnets": shown, "changed": is_changed, "warnings": warnings}
+    result = {"network": options.name, "subnets": shown, "changed": is_new, "warnings": warnings}
     print_answer(options, result, state.format(options.name, " and ".join(shown)), *names)
     for text in () if options.json else warnings:
         warn(f"warning: {text}")

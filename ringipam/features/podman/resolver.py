@@ -40,14 +40,6 @@ def options(resolver: Resolver | None) -> list[str]:
     return [f"--dns={resolver.address}"] if resolver and _is_usable(resolver) else []
 
 
-def connect(network: Network, resolver: Resolver | None) -> bool:
-    """Add the server to an existing network, unless that has servers. Returns whether it did."""
-    if resolver and network.dns_enabled and not network.network_dns_servers and _is_usable(resolver):
-        podman("network", "update", f"--dns-add={resolver.address}", network.name)
-        return True
-    return False
-
-
 def advice(network: Network, resolver: Resolver) -> str:
     """Return what the containers of a network need to find the names of all hosts."""
     if resolver.address in (network.network_dns_servers or ()):
@@ -56,6 +48,11 @@ def advice(network: Network, resolver: Resolver) -> str:
         return (
             "its containers find no names of other hosts, as this host has only a local name server: give the daemon"
             " another one with --dns-upstream, and repeat this command"
+        )
+    if network.dns_enabled and not network.network_dns_servers and _is_usable(resolver):
+        return (
+            f"for the names of other hosts, run `podman network update --dns-add {resolver.address} {network.name}`."
+            " Its containers then find outside names only while the daemon runs"
         )
     return f"for names, start its containers with: --dns {resolver.address} --dns-search {resolver.domain}"
 

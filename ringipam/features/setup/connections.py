@@ -72,6 +72,7 @@ class Connections:
         self._has_installed_cni = False
         self._has_chosen_dns: bool = options.dns
         """In this run. Then the answer to what DNS needs is yes by default."""
+        self._has_declined_api = False
         has_docker = find_program("dockerd") is not None
         if has_docker and not options.no_docker:
             self._docker()
@@ -136,7 +137,9 @@ class Connections:
             return False
         if service.USER in group.gr_mem and not _says_no_api():
             return True
-        if not (is_given or (question and self._wants(False, question, default=self._has_chosen_dns))):
+        default = self._has_chosen_dns and not self._has_declined_api
+        if not (is_given or (question and self._wants(False, question, default=default))):
+            self._has_declined_api = bool(question)
             return False
         if service.USER not in group.gr_mem:
             self.change_the_daemon = True

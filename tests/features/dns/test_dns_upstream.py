@@ -160,6 +160,36 @@ def test_dockers_containers_keep_their_servers_and_a_second_one_needs_a_reason(s
     assert (left["dns"], "dns-search" in left, host.run("ls", "/etc/docker")) == ([OTHER], False, "daemon.json\n")
 
 
+def test_no_server_of_the_operator_is_lost_by_connecting_again(site: Site) -> None:
+    host, _ = site.machines
+    host.write(CONFIG, json.dumps({"dns": [OTHER]}))
+    host.launch(*DNS)
+    dns(host, "connect-docker")
+    host.write(CONFIG, json.dumps({"dns": [SERVER, "198.51.100.53"]}))  # and without bip
+
+    assert dns(host, "connect-docker", "--no-second-server")["dns"] == [SERVER]
+    host.run("iptables", "-P", "INPUT", "DROP")
+    assert dns(host, "connect-docker")["dns"] == [SERVER]
+    dns(host, "disconnect-docker")
+
+    assert json.loads(host.run("cat", CONFIG))["dns"] == [OTHER, "198.51.100.53"]
+
+
+def test_the_bridge_returns_to_no_subnet_that_a_network_has_taken_and_can_be_connected_again(site: Site) -> None:
+    host, _ = site.machines
+    host.launch(*DNS)
+    container(host, "docker0", "172.17.0")
+    bip = dns(host, "connect-docker")["bip"]
+    host.run("sh", "-ec", f"ip -4 address flush docker0; ip address add {bip} dev docker0")
+    container(host, "br-plain", "172.17.0")
+
+    with pytest.raises(AssertionError, match="its lease stays"):
+        dns(host, "disconnect-docker")
+
+    assert json.loads(host.run("cat", CONFIG))["bip"] == "172.18.0.1/16"
+    assert dns(host, "connect-docker")["bip"] == bip
+
+
 def test_servers_that_release_0_4_has_copied_are_not_former_ones(site: Site) -> None:
     host, _ = site.machines
     host.launch(*DNS)
@@ -175,9 +205,13 @@ def test_servers_that_release_0_4_has_copied_are_not_former_ones(site: Site) -> 
     "closing",
     [
         "iptables -P INPUT DROP",
-        "nft 'add table inet mine; add chain inet mine in { type filter hook input priority 0; policy drop; }'",
+        "iptables -N FW; iptables -A FW -j DROP; iptables -A INPUT -j FW;"
+        " iptables -A OUTPUT -p udp --dport 53 -j ACCEPT",
+        "nft 'add table inet mine; add chain inet mine in { type filter hook input priority 0; policy drop; }"
+        " ; add chain inet mine out { type filter hook output priority 0; };"
+        " add rule inet mine out udp dport 53 accept'",
     ],
-    ids=["iptables", "nftables"],
+    ids=["iptables", "a chain of iptables", "nftables"],
 )
 def test_the_printed_rule_opens_a_firewall(site: Site, closing: str) -> None:
     host, _ = site.machines

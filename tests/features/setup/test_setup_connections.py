@@ -106,7 +106,7 @@ def test_whoever_chooses_dns_is_asked_again_for_dockers_api(host: Installation) 
     terminal.answer("Other hosts", "")
     if "routes" in FEATURES:
         terminal.answer("encrypted tunnels", "n")
-    answers = ("Docker forgets", ""), ("by name (DNS)", "y"), ("get names only if", ""), ("a plain `docker run`", "n")
+    answers = ("Docker forgets", ""), ("by name (DNS)", "y"), ("get names only if", "y"), ("a plain `docker run`", "n")
     for question, answer in (*answers, ("continue?", "y")):
         terminal.answer(question, answer)
 
