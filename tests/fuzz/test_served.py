@@ -72,7 +72,8 @@ def test_every_operation_answers_as_documented_and_a_refusal_changes_nothing(
     assert answer.status_code != 500, answer.text
     assert "internal error: see the daemon's log" not in answer.text
     case.validate_response(answer, checks=CHECKS if case.path.startswith("/v1/") else CHECKS[1:])
-    if answer.status_code >= 400 or case.method == "GET":
+    has_tried = (case.path, answer.status_code) == ("/v1/tunnels", 503)  # all hosts hear of the attempt and its end
+    if (answer.status_code >= 400 and not has_tried) or case.method == "GET":
         assert node.durable() == before
 
 

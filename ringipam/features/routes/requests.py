@@ -1,15 +1,17 @@
 """The requests about routes to the containers of other hosts, and their answers."""
 
-from typing import Annotated, Literal, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
 
 from msgspec import Struct
 
 from ringipam.api.fields import Timeout
 from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.api.views import RouteMode
-from ringipam.core.wire.members import Tunnel
 from ringipam.model.address import Cidr, Range
 from ringipam.model.networks import Networks
+
+if TYPE_CHECKING:  # every command imports this file, and none needs the wire's codec
+    from ringipam.core.wire.members import Tunnel
 
 
 class PrefixOwner(NamedTuple):
@@ -30,7 +32,7 @@ class TunnelHost(NamedTuple):
     name: str
     peer: str
     address: str
-    tunnel: Tunnel | None
+    tunnel: "Tunnel | None"
     """None if it has said nothing since this daemon or its own has started, or runs an earlier release."""
     is_reachable: bool
 
@@ -118,7 +120,7 @@ class ShowRoutes(Request[RoutesReport], frozen=True):
 class TellTunnel(Request[None], frozen=True):
     """Tell all hosts of this host's end of the tunnels."""
 
-    tunnel: Tunnel
+    tunnel: "Tunnel"
     again: bool = False
     """Also if nothing has changed. A host of release 0.4 passes a member's record on without this part."""
 
