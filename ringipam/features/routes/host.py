@@ -423,7 +423,8 @@ class RouteKeeper:
         names = sorted(map(device_name, {*devices.values()}))
         emptied = {one.family for one in self._found.retired} - {one.family for one in self._ranges}
         ranges, pairs = sorted(self._ranges, key=str), list(self._found.networks.pairs())
-        opening = Opening(self._port, ranges, prefixes, names, self._found.unrouted, sorted(emptied), networks=pairs)
+        unrouted = [part for part in self._found.unrouted if self._is_managed(part.start)]  # not a retired range
+        opening = Opening(self._port, ranges, prefixes, names, unrouted, sorted(emptied), networks=pairs)
         if self._is_tunnelled and names:
             return opening._replace(hosts=(), devices=[self.tunnel.name], tunnel=self.tunnel.name, cards=names)
         return opening
