@@ -5,6 +5,7 @@
 Needs root: each host is a network namespace. Each host leases one address of each pool of /20, one lease every 0.1 s in
 all. So the ring gets a new range with nearly every lease. Meanwhile a bystander leases and releases addresses that its
 host owns. All this happens with `--routes off`, then with routes, and with `--against` with the routes of that commit.
+Only the second run has networks, as they need routes and release 0.5.
 """
 
 from __future__ import annotations
@@ -61,7 +62,9 @@ def _make_pools(host: Host, count: int, *, as_networks: bool) -> list[str]:
     subnets = {f"p{number}": f"10.{40 + number // 16}.{number % 16 * 16}.0/20" for number in range(count)}
     if as_networks:
         for name, subnet in subnets.items():
-            host.cli("network", "create", name, "--subnet", subnet)
+            status, text = host.http("PUT", f"/v1/networks/{name}", json.dumps({"subnet": subnet}))
+            if status != 200:
+                raise SystemExit(f"the network {name} was not made: {text}")
     else:
         plan = host.directory / "plan.toml"
         plan.write_text("".join(f'[pool.{name}]\ncidr = "{subnet}"\n' for name, subnet in subnets.items()))
@@ -148,11 +151,13 @@ def main() -> None:
     with source_of(options.against):  # a wrong commit is refused before the first run
         pass
     run_with = partial(measure, hosts=options.hosts, pools=options.pools, as_networks=options.networks)
-    columns = {"`--routes off`": run_with(None, options=["--routes", "off"])}
+    columns = {"`--routes off`": run_with(None, options=["--routes", "off"], as_networks=False)}
     routed = "--routes", "direct", *["--tunnels"] * options.tunnels
     columns["tunnels" if options.tunnels else "direct routes"] = run_with(None, options=routed)
     if options.against:
-        columns[f"direct routes of {options.against}"] = run_with(options.against, options=routed[:2])
+        columns[f"direct routes of {options.against}"] = run_with(
+            options.against, options=routed[:2], as_networks=False
+        )
     if options.json:
         print(json.dumps({title: asdict(measured) for title, measured in columns.items()}, indent=1))
     else:

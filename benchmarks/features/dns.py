@@ -1,11 +1,11 @@
 """Measures the DNS server beside a dnsmasq that serves the same names.
 
-    python -m benchmarks.features.dns [--names 1000] [--seconds 3] [--json]
+    python -m benchmarks.features.dns [--names 1000] [--seconds 3] [--against COMMIT] [--json]
 
 Needs root and dnsmasq. Both run in one network namespace, and a client in this process asks them in turns. A *cached*
 question is one of a hundred that are repeated. An *uncached* one has a spelling that was not asked in the last second.
 Latency is that of a client with one open question, the rate that of one with 32. Then one caller allocates addresses
-while another process asks 2,000 times a second.
+while another process asks 2,000 times a second. With `--against`, the same happens afterwards with that commit.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import chdir
 from functools import partial
 from itertools import cycle
 from multiprocessing import get_context
@@ -26,6 +27,7 @@ from pathlib import Path
 
 import dns.message
 
+from benchmarks.commits import source_of
 from benchmarks.figures import percentiles, shown
 from benchmarks.hosts import say
 from ringipam.kernel.namespaces import inside
@@ -139,12 +141,21 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--names", type=int, default=1_000, metavar="N", help="1000")
     parser.add_argument("--seconds", type=float, default=3, metavar="S", help="for each figure; 3")
+    parser.add_argument("--against", metavar="COMMIT", help="measure this commit too")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()
     if not (0 < options.names <= 8_000 and options.seconds > 0) or os.geteuid():
         parser.error("it takes root, 1 to 8000 names, and some time")
-    with tempfile.TemporaryDirectory(prefix="ringipam-") as directory, Lab(Path(directory), 1) as lab:
-        found = run(lab.hosts[0], Path(directory), options.names, options.seconds)
+    found: dict[str, Figures] = {}
+    for commit in None, *filter(None, [options.against]):
+        with (
+            source_of(commit) as source,
+            chdir(source),  # the daemon runs the package in its working directory
+            tempfile.TemporaryDirectory(prefix="ringipam-") as directory,
+            Lab(Path(directory), 1) as lab,
+        ):
+            measured = run(lab.hosts[0], Path(directory), options.names, options.seconds)
+        found |= {f"{commit}: {name}" if commit else name: figures for name, figures in measured.items()}
     if options.json:
         print(json.dumps(found, indent=1))
         return

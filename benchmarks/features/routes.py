@@ -5,6 +5,7 @@
 Needs root, iperf3, `wg`, and WireGuard in the kernel or `wireguard-go`. Three pairs of hosts in network namespaces have
 one container on each host. The first pair has daemons with direct routes, and the second has daemons with tunnels. The
 third has no daemon and no firewall rule, but a WireGuard link that is made with `wg`, with the same back end and MTU.
+Like ours, its `wireguard-go` has a session of its own: the kernel shares the cores by session, which is worth a tenth.
 
 The pairs take turns, in an order that rotates, so that other work on the machine affects them equally. Each figure is
 the median of the rounds. The ratio is the median of the rounds' ratios.
@@ -47,7 +48,7 @@ def link_by_hand(hosts: Sequence[TunnelHost], backend: str, mtu: int) -> list[Co
     """Connect two hosts as wireguard.com/quickstart does. Returns their containers, which are routed like ours."""
     containers = []
     for host in hosts:
-        create = "ip link add wg0 type wireguard" if backend == "kernel" else "wireguard-go wg0"
+        create = "ip link add wg0 type wireguard" if backend == "kernel" else "setsid --wait wireguard-go wg0"
         run(*host.apart, *create.split())
         key = run("wg", "genkey")
         run(*host.apart, "wg", "set", "wg0", "listen-port", "51820", "private-key", "/dev/stdin", input_text=key)

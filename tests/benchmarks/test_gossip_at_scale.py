@@ -139,8 +139,9 @@ def test_a_change_of_the_routes_costs_at_most_twice_as_much_in_a_ring_of_fifty_t
 
 @pytest.mark.slow
 @pytest.mark.root
-def test_many_pools_are_measured_with_and_without_routes() -> None:
-    off, direct = printed("benchmarks.pools", "--hosts", "3", "--pools", "4").values()
+@pytest.mark.feature("networks")
+def test_many_networks_are_measured_with_and_without_routes() -> None:
+    off, direct = printed("benchmarks.pools", "--hosts", "3", "--pools", "4", "--networks").values()
 
     assert (off["routes"], min(off["ranges"], direct["ranges"], direct["routes"]) > 8) == (0, True)
     assert min(off["wait_ms"], direct["cpu_s"]) > 0
