@@ -301,6 +301,7 @@ def test_a_host_with_routes_off_takes_no_part(shrinking: Sequence[TunnelHost], n
 
     await_no_trace(host)
     until("its key is deleted", lambda: key not in first.peer_keys(), WAIT_S)
+    assert "ringipam_tunnels 1.0" in host.http("GET", "/metrics")[1]
     assert "takes no part" in host.cli("tunnels")
     assert "takes no part" in first.cli("tunnels")
     assert "tunnel" not in first.warnings() + host.warnings()

@@ -26,6 +26,7 @@ from ringipam.features.routes.requests import (
     TunnelsReport,
     WantedTunnels,
 )
+from ringipam.features.routes.switch import state_of
 from ringipam.features.routes.tunnel_addresses import OwnAddresses
 from ringipam.features.routes.tunnel_peers import Peers
 from ringipam.features.routes.ways import Paths
@@ -294,11 +295,12 @@ class TunnelKeeper:
         )
 
     def metrics(self) -> Iterator[Metric]:
-        if not self._has_routes:  # it does not follow the switch
-            return
+        """A host without routes does not follow the switch, so this reads it."""
         is_on = self._wanted.state == "on"
+        if not self._has_routes:
+            is_on = not self._host.node.may_hold(lambda peer: state_of(peer.shared)[0] != "on")
         yield GaugeMetricFamily("ringipam_tunnels", "1 if the ring has tunnels.", int(is_on))
-        silent = sum(host.is_reachable for host in self._silent()) if is_on else 0
+        silent = sum(host.is_reachable for host in self._silent()) if is_on and self._has_routes else 0
         up = sum(not self._why_not(host) for host in self._wanted.hosts)
         hosts = GaugeMetricFamily("ringipam_tunnel_hosts", "Other hosts by their tunnel.", labels=["state"])
         hosts.add_metric(["up"], up)
