@@ -174,6 +174,8 @@ class Allocate(Request[Leased], frozen=True):
     """The user has not named the subnets: they are the default ones, or that of a pool. See `Source.pooled`."""
     checked: tuple[Lease, ...] | None = None
     """If set, no other existing lease is returned: the caller has seen that no namespace has the addresses of these."""
+    next_pools: tuple[str, ...] = ()
+    """Further pools, each for when the earlier pools are full. A lease of `id` in any of the pools is returned."""
 
     @classmethod
     def from_outside(
@@ -219,6 +221,8 @@ class AllocateBlock(Request[Leased], frozen=True):
     pool: str = ""
     is_new: bool = False
     """Nothing uses the block yet, so it must be wholly free even if `subnet` is just as large."""
+    next_pools: tuple[str, ...] = ()
+    """As in `Allocate`."""
 
 
 @served("PUT /v1/leases/{id}/{address}/{len}", "claim", "allocate", method=False)

@@ -75,6 +75,8 @@ class Item(Struct):
     """Where the address may come from. Empty until the cluster's ranges are known."""
     held_back: tuple[Source, ...] = ()
     """Further sources that come last. They are added once no host gives anything from `sources`."""
+    listed: tuple[Source, ...] = ()
+    """All pools of a request with `next_pools`, including those from which it gets no new address."""
     ranges: tuple[Cidr, ...] = ()
     """The cluster's preferred ranges when `sources` was set."""
     pools: Mapping[str, Pool] = {}
@@ -96,6 +98,15 @@ class Item(Struct):
 
     It asks again after a grant, as other requests may use up the grant.
     """
+
+    def add_held_back(self) -> None:
+        """Listed pools are added one at a time, so that each is used up before the next."""
+        count = 1 if self.listed else len(self.held_back)
+        self.sources, self.held_back = self.sources + self.held_back[:count], self.held_back[count:]
+
+    def in_listed(self, leases: Sequence[Lease]) -> list[Lease]:
+        """The leases that lie in the listed pools, in the order of the pools."""
+        return [lease for source in self.listed for lease in leases if source.subnet.range.covers(lease.span)]
 
 
 class Finder(Part):
@@ -141,6 +152,17 @@ class Finder(Part):
                 raise OutOfRangeError(self._obstacles.wrong_default() if verb.subnet is None else outside)
         if self.ranges.last and _names_no_subnet(verb):
             self._hold_back(item)
+        self._list_pools(item, verb)
+
+    def _list_pools(self, item: Item, verb: SingleRequest) -> None:
+        """Begin with the first pool that this host issues from. Draining pools serve only if all pools drain."""
+        if isinstance(verb, ClaimAddress) or not verb.next_pools:
+            return
+        subnets = (self.pools.all[name].subnet for name in (verb.pool, *verb.next_pools) if name in self.pools.all)
+        item.listed = tuple(Source(one, pooled=True) for one in subnets if self.ranges.contain(one))
+        staying = tuple(one for one in item.listed if not self.ranges.is_closed(one.subnet)) or item.listed
+        usable = tuple(filter(self._is_open, staying)) or staying
+        item.sources, item.held_back = usable[:1], usable[1:]
 
     def _hold_back(self, item: Item) -> None:
         """Hold back the sources that come last.
@@ -181,10 +203,11 @@ class Finder(Part):
 
     def _find_address(self, item: Item, verb: Allocate, taken: list[int], waiting: int) -> Leased | Vacancy | None:
         if verb.id != ANONYMOUS:
-            for lease in self.leases.of(verb.id) or self._lasting.of(verb.id):
+            leases = self.leases.of(verb.id) or self._lasting.of(verb.id)
+            for lease in item.in_listed(leases) if item.listed else leases:
                 in_subnet = any(
                     lease.subnet == network(source.subnet) or (verb.pool and lease.at in source.subnet.range)
-                    for source in item.sources + item.held_back
+                    for source in item.listed or item.sources + item.held_back
                 ) or self._was_default(lease, verb)
                 if in_subnet and lease.class_ != BLOCK and _same_labels(lease, verb) and lease.at not in taken:
                     return self._existing(self._on_bridge(lease) if lease.id.startswith(GATEWAY) else lease, verb)
@@ -270,7 +293,7 @@ class Finder(Part):
             self.stop_search(item)
             item.source_index += 1
             if last:
-                item.sources, item.held_back = item.sources + item.held_back, ()
+                item.add_held_back()
                 return True
 
     def _awaits_donors(self, item: Item, waiter: Waiter) -> bool:
@@ -333,8 +356,9 @@ class Finder(Part):
 
     def _find_block(self, item: Item, verb: AllocateBlock) -> Leased | Vacancy | None:
         """Find a free block here, else ask other hosts for blocks of theirs, one at a time."""
-        for lease in self.leases.of(verb.id):
-            inside = any(source.subnet.range.covers(lease.block.range) for source in item.sources + item.held_back)
+        leases, sources = self.leases.of(verb.id), item.listed or item.sources + item.held_back
+        for lease in item.in_listed(leases) if item.listed else leases:
+            inside = any(source.subnet.range.covers(lease.block.range) for source in sources)
             if lease.class_ == BLOCK and lease.prefix_len == verb.prefix_len and inside:
                 return self._existing(lease, verb)
         if self._must_wait():
@@ -373,7 +397,8 @@ class Finder(Part):
             self.stop_search(item)
             item.blocks.pop()
         if item.held_back:
-            item.sources, item.held_back, item.blocks = item.sources + item.held_back, (), None
+            item.add_held_back()
+            item.blocks = None
             return self._find_block(item, verb)
         where = _all_subnets_text(item)
         text = f"no free block of /{verb.prefix_len} in {where}, here or on a host that can be reached"

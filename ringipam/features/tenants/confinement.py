@@ -57,7 +57,7 @@ SOME_HOST = "another host"
 """Stands for the names of hosts whose leases are missing from a list, or old."""
 TOLD = {
     "in_use": "the address is in use: choose another one",
-    "no_space": "nothing is free there on the hosts that can be reached: see `ringipam usage`, and try another --pool",
+    "no_space": "nothing is free there on the hosts that can be reached: see `ringipam usage`",
     "not_found": "there is no such lease, or no single host of that name",
     "out_of_range": "this host does not issue that address or subnet: try another --pool, or ask the operator",
     "timeout": "there was no answer in time, and no lease was made: try again",
@@ -123,16 +123,21 @@ class Confinement:
         if name not in self.pools:
             raise ForbiddenError(f"{name[:80]!r} is not one of your pools: they are {', '.join(self.pools)}")
 
-    def pool_for(self, subnet: Cidr | None, name: str) -> str:
-        """Return the pool for an allocation to name; "" if it names a subnet."""
+    def pools_for(self, subnet: Cidr | None, name: str) -> list[str]:
+        """Return the pools for an allocation to name, in order; [""] if it names a subnet.
+
+        A request that names nothing may use all managed pools of the first pool's family.
+        """
         if subnet is not None:
             self.check_subnet(subnet)
-            return ""
-        name = name or next(iter(self.pools))
-        self.check_pool(name)
-        if not self.pools[name].managed:
-            raise OutOfRangeError(f"the pool {name} is not managed: claim an address of it by hand (`ringipam claim`)")
-        return name
+            return [""]
+        first = name or next(iter(self.pools))
+        self.check_pool(first)
+        family = self.pools[first].subnet.family
+        wanted = [name] if name else [one for one, pool in self.pools.items() if pool.subnet.family == family]
+        if managed := [one for one in wanted if self.pools[one].managed]:
+            return managed
+        raise OutOfRangeError(f"the pool {first} is not managed: claim an address of it by hand (`ringipam claim`)")
 
 
 class TenantAsker:
@@ -174,15 +179,21 @@ class TenantAsker:
             verb.id, verb.subnet, verb.timeout_ms, verb.class_, verb.labels, pool=verb.pool
         ):
             raise ForbiddenError(NOT_LISTED)
-        holder, pool = self._tenant.holder(verb.id), self._tenant.pool_for(verb.subnet, verb.pool)
-        return Allocate(holder, verb.subnet, verb.timeout_ms, STATIC, _checked(verb.labels), pool=pool)
+        holder, pools = self._tenant.holder(verb.id), self._tenant.pools_for(verb.subnet, verb.pool)
+        labels = _checked(verb.labels)
+        return Allocate(holder, verb.subnet, verb.timeout_ms, STATIC, labels, pool=pools[0], next_pools=(*pools[1:],))
 
     def _block(self, verb: AllocateBlock) -> AllocateBlock:
-        holder, pool = self._tenant.holder(verb.id), self._tenant.pool_for(verb.subnet, verb.pool)
-        within = verb.subnet or self._tenant.pools[pool].subnet
-        if not within.prefix_len <= verb.prefix_len <= within.bits - 2:
-            raise OutOfRangeError(f"there are no blocks of /{verb.prefix_len} in {within}")
-        return AllocateBlock(holder, verb.prefix_len, verb.subnet, verb.timeout_ms, _checked(verb.labels), pool)
+        holder, pools = self._tenant.holder(verb.id), self._tenant.pools_for(verb.subnet, verb.pool)
+        subnets = {name: verb.subnet or self._tenant.pools[name].subnet for name in pools}
+        pools = [name for name, one in subnets.items() if one.prefix_len <= verb.prefix_len <= one.bits - 2]
+        if not pools:
+            where = " or ".join(map(str, subnets.values()))
+            raise OutOfRangeError(f"there are no blocks of /{verb.prefix_len} in {where}")
+        labels = _checked(verb.labels)
+        return AllocateBlock(
+            holder, verb.prefix_len, verb.subnet, verb.timeout_ms, labels, pools[0], next_pools=(*pools[1:],)
+        )
 
     def _claim(self, verb: ClaimAddress) -> ClaimAddress:
         if verb != ClaimAddress(verb.id, verb.address, verb.prefix_len, verb.timeout_ms, labels=verb.labels):

@@ -35,11 +35,7 @@ class Directory:
         if self._plan is not shared.plan:
             self._plan = shared.plan
             found = pools_of_tenants(read_table(shared.contents, TENANT, Tenant), shared.plan.pool, peer.ranges)
-            closed = {name for name, pool in shared.plan.pool.items() if peer.state.ranges.is_closed(pool.subnet)}
-            self._tenants = {  # a pool in a draining range is the default only if the tenant has no other
-                name: Confinement(name, dict(sorted(pools.items(), key=lambda item: item[0] in closed)))
-                for name, pools in found.items()
-            }
+            self._tenants = {name: Confinement(name, pools) for name, pools in found.items()}
         return may_miss_revocations(peer)
 
     def find(self, token_id: str, secret: str, now_s: float) -> Caller | None:

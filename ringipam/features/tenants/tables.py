@@ -24,7 +24,7 @@ class Tenant(Struct, frozen=True, forbid_unknown_fields=True):
     """A customer whose tokens reach only certain pools."""
 
     pools: tuple[str, ...]
-    """The first pool serves requests that name no pool and no subnet."""
+    """Requests that name no pool and no subnet use the managed pools of the first pool's family, in this order."""
 
 
 def _check_tenant(entry: Tenant, plan: Plan) -> Tenant:
