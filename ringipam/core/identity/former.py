@@ -25,7 +25,7 @@ class ReplicaSearch(NamedTuple):
     """Where more leases of a former peer may be found."""
 
     commit: int
-    """The commit of the replica that was fetched first. What an older replica has besides has ended since."""
+    """The commit of the newest replica that was fetched. What an older replica has besides has ended since."""
     after: str
     """This host has had the leases up to this number, and may have released them."""
     answered: tuple[str, ...]

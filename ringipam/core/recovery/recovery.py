@@ -327,7 +327,9 @@ class Recovery(Part):
             return
         self._after_reboot.note(peer, commit, leases if has_rebooted else (), is_partial=is_partial)
         copied = self._rules.from_replicas(leases)
-        self._note_search(peer, answered, leases=() if is_partial else leases)
+        # What an older replica has besides has ended. But a commit that an old disk may have written proves nothing.
+        is_proof = not (is_partial or has_rebooted or self._rules.was_old(peer))
+        self._note_search(peer, answered, commit if is_proof else 0, () if is_partial else leases)
         if has_rebooted:
             self._add_rivals(peer, self._rules.hidden_claims(peer, leases, sought.after))
         counting = self._rules.outliving_reboot(peer, leases) if has_rebooted else leases

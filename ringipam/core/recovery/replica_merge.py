@@ -121,7 +121,7 @@ class ReplicaMerge(Part):
 
     def may_hide_claims(self, peer: str) -> bool:
         """Whether to read a replica of another boot for `hidden_claims`, even if another replica seems newer."""
-        return self._was_old(peer) and len(self.leases) > 0
+        return self.was_old(peer) and len(self.leases) > 0
 
     def known_until(self, after: str, leases: Iterable[Lease]) -> str:
         """The number up to which this host knew the leases of a whole replica.
@@ -160,7 +160,7 @@ class ReplicaMerge(Part):
 
         # An old disk can give a user the address of a forgotten lease, so that is no proof of a release. Nor is a
         # grant, once the ring of that disk is no longer known.
-        was_old = self._was_old(peer)
+        was_old = self.was_old(peer)
         # The host that got an address may have passed it on. Only a removal takes an address without a grant.
         own_peers = (one.peer for one in self.members.all() if name_of(one.peer) == self.settings.name)
         only_grants = not (was_old or any(map(self.members.gone, own_peers)))
@@ -188,7 +188,8 @@ class ReplicaMerge(Part):
         left_out = {lease.lease for lease in rivals}
         return [*(lease for lease in known if lease.lease not in left_out), *own], rivals
 
-    def _was_old(self, peer: str) -> bool:
+    def was_old(self, peer: str) -> bool:
+        """Whether a peer may have run with an old disk, and so have used its commit numbers twice."""
         return peer == self.me or peer in self.former.needs_no_replica
 
     def merged(self, own: Lease, copied: Lease, *, is_newer: bool) -> Lease:
@@ -228,7 +229,7 @@ class ReplicaMerge(Part):
         def is_hidden(lease: Lease) -> bool:
             own = (one for one in self.holders.held(*lease.span) if one.lease in self.leases.by_number)
             others = (one for one in own if one.id != lease.id or not one.span.covers(lease.span))
-            may_last = self._was_old(peer) or self.possession.ring.at(lease.at).owner == peer
+            may_last = self.was_old(peer) or self.possession.ring.at(lease.at).owner == peer
             return any(exclude_each_other(one, lease) for one in others if may_last or one.lease < lease.lease)
 
         forgotten = (one for one in filter(is_made_by_hand, leases) if self.former.has_forgotten(one, after))
@@ -252,7 +253,7 @@ class ReplicaMerge(Part):
         spare lease, unless an old disk made the later lease.
         """
         if spare_pool(lease.id):
-            is_hidden = any(one.lease < lease.lease or self._was_old(peer) for one in self.holders.held(*lease.span))
+            is_hidden = any(one.lease < lease.lease or self.was_old(peer) for one in self.holders.held(*lease.span))
             is_still_up = any(address in lease.span for address in self.unleased.lost_leases)
             is_needed = lease.marked or ((is_hidden or is_still_up) and lease.state == ACTIVE and lease.lease > after)
             return bool(is_needed) and lease.lease not in self.leases.by_number
