@@ -1,6 +1,10 @@
 """An error for lack of space is true: no host had a free address of the subnet throughout the request.
 
 This is checked only without faults, as otherwise the host with the space may be unreachable.
+
+A time-out counts as such an error if the request had time enough. The time in which its host searches the network for
+devices does not count: each granted address needs a search (safety.md S37), and each search waits for the one before.
+So requests that queue for the last addresses can take any time, and the manual promises them only an answer.
 """
 
 from __future__ import annotations
@@ -8,6 +12,7 @@ from __future__ import annotations
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
+from ringipam.api.host import LookAround, ToSearch
 from ringipam.api.leases import Allocate, AllocateAll
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event
@@ -22,6 +27,8 @@ if TYPE_CHECKING:
 
 SETTLED_MS = 15_000
 """The time after the last fault until all links are back and all members count as alive."""
+ENOUGH_MS = 1_000
+"""The time in which a request must get a free address of another host, apart from searches for devices."""
 
 
 class _Wanted(NamedTuple):
@@ -31,14 +38,29 @@ class _Wanted(NamedTuple):
     verb: Allocate
     free: dict[str, None]
     """The hosts that have had a free address ever since the request."""
+    searched_ms: int
+    """`_searched_ms` of the asker when the request came."""
 
 
 class NoSpaceIsTrue(Checker):
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self._open: dict[int, list[_Wanted]] = {}  # request → each address that it is for
+        self._searching: dict[str, int] = {}  # host → since when it searches for devices
+        self._searched: dict[str, int] = {}  # host → how long its finished searches took
+
+    def _searched_ms(self, host: str) -> int:
+        """How long a host has searched for devices so far."""
+        now = self.world.loop.now
+        return self._searched.get(host, 0) + now - self._searching.get(host, now)
+
+    def _end_search(self, host: str) -> None:
+        self._searched[host] = self._searched_ms(host)
+        self._searching.pop(host, None)
 
     def asked(self, request: Request) -> None:
+        if isinstance(request.verb, LookAround):
+            self._end_search(request.host)
         calm = self.world.loop.now - self.world.calm_since > SETTLED_MS and self.world.network.whole
         if calm and isinstance(request.verb, Allocate | AllocateAll):
             self._open[request.number] = [
@@ -46,6 +68,7 @@ class NoSpaceIsTrue(Checker):
                     request.host,
                     verb,
                     {host.name: None for host in self._donors(request.host) if self._free(host, request.host, verb)},
+                    self._searched_ms(request.host),
                 )
                 for verb in parts(request.verb)
                 if isinstance(verb, Allocate)
@@ -74,15 +97,22 @@ class NoSpaceIsTrue(Checker):
                 del wanted.free[host.name]
 
     def crashed(self, host: Host) -> None:
+        self._end_search(host.name)
         for wanted in chain.from_iterable(self._open.values()):
             wanted.free.pop(host.name, None)
         for number in [number for number in self._open if self.world.requests[number].host == host.name]:
             del self._open[number]
 
     def answered(self, request: Request) -> None:
+        if isinstance(request.answer, ToSearch) and request.answer.search:
+            self._searching.setdefault(request.host, self.world.loop.now)
         found = self._open.pop(request.number, None)
-        if found is None or self.world.calm_since > request.asked_ms - SETTLED_MS:
+        if not found or self.world.calm_since > request.asked_ms - SETTLED_MS:
             return
-        if isinstance(request.answer, NoSpaceError | RequestTimeoutError) and found and all(one.free for one in found):
+        searched_ms = self._searched_ms(request.host) - found[0].searched_ms
+        was_short = searched_ms > 0 and self.world.loop.now - request.asked_ms - searched_ms < ENOUGH_MS
+        if isinstance(request.answer, RequestTimeoutError) and was_short:
+            return
+        if isinstance(request.answer, NoSpaceError | RequestTimeoutError) and all(one.free for one in found):
             free = sorted({name for one in found for name in one.free})
             self.fail(f"{request.host} said {request.answer} while {free} had free addresses")

@@ -277,6 +277,9 @@ class Allocator(Part):
             ):
                 text = f"CNI has just asked for {to_address(claimed.start)} as a gateway"
                 return RequestTimeoutError(f"{text}: choose another address, or try again later (waited {seconds})")
+            if item.awaits_check:
+                text = "this host still checks that no other device uses its free addresses"
+                return RequestTimeoutError(f"no address within {seconds}: {text}. Try again, or wait longer")
             if item.waiter is not None:
                 return self._search_timeout(item, item.waiter, seconds)
             if self._finder.class_of(item.verb) in LASTING and (obstacle := self._lasting.obstacle()):

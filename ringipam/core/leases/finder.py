@@ -91,6 +91,8 @@ class Item(Struct):
     blocks: list[Range] | None = None
     """Blocks of other hosts to ask for. The last block is asked for first."""
     waiter: Waiter | None = None
+    awaits_check: bool = False
+    """Whether an address is free here, but has not been searched for devices yet (S37)."""
     free_until_ms: int | None = None
     """When the item stops waiting for free addresses of other hosts. Set once only resting addresses are left here."""
     ring_changes: int = -1
@@ -186,7 +188,7 @@ class Finder(Part):
 
         Raises an error if waiting cannot help. `waiting` is the number of requests.
         """
-        verb = item.verb
+        verb, item.awaits_check = item.verb, False
         # The ranges or a pool may have changed meanwhile.
         if item.ranges != self.ranges.preferred or (
             item.pools is not self.pools.all
@@ -228,6 +230,7 @@ class Finder(Part):
                     return found
                 resting = resting or found  # issued only if no other source has a free address
         if must_wait:
+            item.awaits_check = True
             self.unleased.awaited_ms = self.effects.now + self.settings.donor_ms
             return None
         if resting is None:
