@@ -63,6 +63,7 @@ def add_commands(commands: Commands) -> None:
 
 def _apply(options: Namespace) -> None:
     from ringipam.cli.exclusions import warnings_of_holders  # here, so that other commands start sooner
+    from ringipam.cli.surprises import surprises
 
     (text, plan), daemon = _read_plan(options.file), client(options)
     if not options.dry_run:
@@ -78,6 +79,8 @@ def _apply(options: Namespace) -> None:
             print(line)
         for note in planned["notes"]:
             print(f"note: {note}")
+    for warning in surprises(current["plan"], planned["changes"], daemon):
+        warn(f"warning: {warning}")
     if planned["changes"] and not options.dry_run:
         changes = planned["changes"]
         groups = daemon.groups()["groups"] if hasattr(daemon, "groups") else []  # a feature adds that method

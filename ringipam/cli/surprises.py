@@ -1,0 +1,68 @@
+"""Finds the changes of a plan that an operator may not have meant. `apply` warns of them, and --yes still counts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+from typing import TYPE_CHECKING, Any
+
+from ringipam.model.address import Range, parse_cidr
+from ringipam.model.lease import Lease, with_helpers
+from ringipam.terminal.output import count_text
+
+if TYPE_CHECKING:
+    from ringipam import Client
+    from ringipam.results import ChangeDict
+
+Tables = dict[str, dict[str, Any]]
+"""A plan as `export` shows it: the entries by kind and name."""
+
+
+def surprises(before: Tables, changes: list[ChangeDict], daemon: Client) -> Iterator[str]:
+    after = _changed(before, changes)
+    if any(before.values()) and not any(after.values()):
+        removed = ", ".join(count_text(len(named), f"[{kind}] table") for kind, named in before.items() if named)
+        yield f"the new plan is empty, so it removes the whole plan ({removed}): `apply --merge` removes nothing"
+    yield from _moved_pools(before, after, daemon)
+
+
+def _changed(before: Tables, changes: list[ChangeDict]) -> Tables:
+    after = {kind: dict(named) for kind, named in before.items()}
+    for change in changes:
+        kind, _, name = change["name"].partition("/")
+        if change["after"] is None:
+            after.get(kind, {}).pop(name, None)
+        else:
+            after.setdefault(kind, {})[name] = change["after"]
+    return after
+
+
+def _moved_pools(before: Tables, after: Tables, daemon: Client) -> Iterator[str]:
+    """The pools whose leases get another tenant. Addresses are compared, as a pool can get a new name or CIDR too."""
+    leases = cache(lambda: with_helpers(daemon.leases(cluster=True)))
+    earlier = list(_pools(before))
+    for name, span, tenant in _pools(after):
+        counts: dict[str, int] = {}
+        for _, former_span, former in earlier:
+            if former != tenant and (both := span.intersect(former_span)):
+                found = sum(lease.at in both and not _is_of(lease, tenant) for lease in leases())
+                counts[former] = counts.get(former, 0) + found
+        yield from (_moved_text(name, count, former, tenant) for former, count in counts.items() if count)
+
+
+def _pools(plan: Tables) -> Iterator[tuple[str, Range, str]]:
+    """Yield the name, the addresses and the tenant of each pool. The tenant is "" if there is none."""
+    tenants = {pool: tenant for tenant, entry in plan.get("tenant", {}).items() for pool in entry["pools"]}
+    for name, pool in plan.get("pool", {}).items():
+        yield name, parse_cidr(pool["cidr"]).range, tenants.get(name, "")
+
+
+def _is_of(lease: Lease, tenant: str) -> bool:
+    return bool(tenant) and lease.id.removeprefix("user:").startswith(f"{tenant}/")
+
+
+def _moved_text(pool: str, count: int, former: str, tenant: str) -> str:
+    source, target = (f"the tenant {name}" if name else "no tenant" for name in (former, tenant))
+    effects = [f"{former} can no longer see or release"] * bool(former) + [f"{tenant} can see"] * bool(tenant)
+    leases = count_text(count, "lease")
+    return f"the pool {pool} moves from {source} to {target} with {leases}, which {', and which '.join(effects)}"
