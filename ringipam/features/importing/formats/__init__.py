@@ -24,11 +24,15 @@ from ringipam.model.text import decode, read_bytes
 
 BOLT = bytes.fromhex("edda0ced")
 """Bytes 16 to 19 of a BoltDB file."""
+GAP = r"(?:\s|(?:#|//).{0,1000}+|/\*(?s:.{0,1000}?)\*/){0,1000}+"
+"""White space and comments between two tokens of Kea. The bounds keep the search of a large file short."""
+KEA_SERVER = rf'"Dhcp[46]"{GAP}:{GAP}[{{<]'
 SIGNS = {
     "vippy": r'"vips"\s*:\s*\[',
     "weave": r'\{\s*"owned"\s*:|\A\s*(weave:expose|[0-9a-f]{12}) +([0-9a-f]{2}:){5}[0-9a-f]{2}( +[0-9.]+/[0-9]+)* *$',
     "docker": r'"IPAM"\s*:\s*\{',
-    "kea": r'"Dhcp[46]"\s*:\s*[{<]|"(subnet[46]|reservations)"\s*:\s*[\[<]|"hw-address"\s*:|<\?include\s',
+    "kea": rf'{KEA_SERVER}|"(subnet[46]|reservations)"{GAP}:{GAP}[\[<]|"hw-address"{GAP}:'
+    r'|<\?\s*include[\s"]',
     "keepalived": r"^[ \t]*(vrrp_(instance|script|sync_group)|virtual_server|global_defs)\s",
     "dhcpd": r"(?i)^[ \t]*(host\s+[^\s{]+\s*(#.*\s*)?\{|subnet\s+\S+\s+netmask\s|subnet6\s+\S+\s*\{)"
     r"|^[^#\n]*[{};][ \t]*host\s+[^\s{;]+\s*\{"
@@ -76,7 +80,7 @@ def read(path: str, format_: str | None, choices: Choices) -> Found:
     has_notes = any(note.place for note in found.notes)
     is_understood = found.problems or (found.is_recognised if found.format == "table" else has_notes)
     if not (found.entries or found.subnets or found.spans or found.routers or found.groups or is_understood):
-        if not format_ and found.format == "kea":  # other JSON can have its keys
+        if not format_ and found.format == "kea" and not re.search(KEA_SERVER, text):  # other JSON can have its keys
             _check_shape(text, name)
         raise RequestError(f"found no address in {name}, read as {found.format}: --format says what else it is")
     found.notes += found.skipped_notes()

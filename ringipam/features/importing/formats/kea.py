@@ -1,7 +1,9 @@
 """Reads the reservations and subnets of Kea's DHCP servers.
 
-Kea's JSON can have comments, spare commas and `<?include "FILE"?>`. It is first made plain JSON, in which each object
-has its place under the key `@`. A part of a configuration, as an included file has it, can be read by itself.
+Kea's JSON can have comments, spare commas, numbers such as `.5` or `010`, and `<?include "FILE"?>`. It is first made
+plain JSON, in which each object has its place under the key `@`.
+
+A part of a configuration, as an included file has it, can be read by itself.
 """
 
 from __future__ import annotations
@@ -9,6 +11,7 @@ from __future__ import annotations
 import json
 import re
 from bisect import bisect_right
+from contextlib import suppress
 from typing import Any
 
 from msgspec import Struct, ValidationError, convert, field
@@ -23,6 +26,9 @@ TOKEN = re.compile(
     r'(?P<comment>(?:#|//).*|/\*(?s:.*?)(?:\*/|\Z))|<\?\s*include\s*"(?P<include>[^"\n]*)"\s*\?>'
     r'|"(?:\\.|[^"\\\n])*+"?|[\w.+-]+|\S|\n'
 )
+NUMBER = re.compile(r"(?:\+|(-))?(?=\.?[0-9])([0-9]*+)(?:\.([0-9]*+))?([eE][-+]?[0-9]++)?")
+"""Its groups are the minus, the digits before and after the point, and the exponent. Only older Keas take a plus."""
+ESCAPES = re.compile(r"(?P<bytes>(?:\\u00[89a-fA-F][0-9a-fA-F])++)|\\.")
 PLACE = "@"
 HOLDERS = ("arguments", "Dhcp4", "Dhcp6", "shared-networks", "subnet4", "subnet6", "reservations")
 """Keys whose values can have subnets or reservations."""
@@ -124,7 +130,7 @@ class _Plain:
     def _add_token(self, token: str, place: str) -> None:
         if token not in ("]", "}") and (self._last == "{" or (self._has_comma and self._last != "[")):
             self._parts.append(",")
-        self._parts.append(f'{{"{PLACE}":{json.dumps(place)}' if token == "{" else f" {token}")
+        self._parts.append(f'{{"{PLACE}":{json.dumps(place)}' if token == "{" else f" {_as_json(token)}")
         self._last, self._has_comma = token, False
 
     def parse(self) -> Any:
@@ -136,6 +142,23 @@ class _Plain:
             raise RequestError(f"{name}:{line + error.lineno - first}: this is not JSON: {error.msg}") from None
         except ValueError:
             raise RequestError(f"{self._origins[0][1]} has a number that is too long") from None
+
+
+def _as_json(token: str) -> str:
+    """Return a number or string of Kea as JSON writes it. Other tokens stay as they are."""
+    if number := NUMBER.fullmatch(token):
+        minus, whole, fraction, exponent = number.groups()
+        point = "" if fraction is None else f".{fraction or 0}"
+        return f"{minus or ''}{whole.lstrip('0') or 0}{point}{exponent or ''}"
+    return ESCAPES.sub(_unescaped, token) if "\\u" in token else token
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    r"""For Kea, `\u00c3` is a byte, so it writes `ü` as `\u00c3\u00bc`. Bytes that are not UTF-8 count as Latin-1."""
+    with suppress(UnicodeDecodeError):
+        if escape["bytes"]:
+            return bytes.fromhex(escape["bytes"].replace("\\u00", "")).decode()
+    return escape[0]
 
 
 class _Reader:
