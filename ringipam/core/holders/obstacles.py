@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import cast
 
 from ringipam.core.holders.earlier_boot import of_earlier_boot
 from ringipam.core.members.election import Election
@@ -15,6 +16,8 @@ from ringipam.model.address import Range
 
 LEAVING = "this host is leaving the ring: allocate on another"
 HAS_FREE = "has some free"
+OWNERS_MAX = 4
+"""How many owners an error names, unless only one more would be left."""
 STRANGERS = "other devices or the hosts use what is free: see `ringipam conflicts` and `ringipam why`"
 REFUSALS = {
     Denial.NO_SPACE: "none free",
@@ -125,4 +128,12 @@ class Obstacles:
 
 
 def holders_text(holders: list[dict[str, object]]) -> str:
+    """Of many owners, name those that may have free addresses, the largest first. The error's details have all."""
+    full = REFUSALS[Denial.NO_SPACE]
+    if len(holders) > OWNERS_MAX + 1:
+        holders = sorted(holders, key=lambda one: (one["state"] == full, -cast("int", one["owned"])))
+        holders, others = holders[:OWNERS_MAX], holders[OWNERS_MAX:]
+        owned, count = sum(cast("int", one["owned"]) for one in others), sum(one["state"] == full for one in others)
+        state = full if count == len(others) else f"{full} on {count} of them"
+        return f"{holders_text(holders)}, and {len(others)} more hosts own {owned}" + (f" ({state})" if count else "")
     return ", ".join(f"{h['host']} owns {h['owned']} ({h['state']})" for h in holders)
