@@ -5,22 +5,30 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from sim.play.outcome import DELAYED_MS, Healing, Outcome
+from sim.play.roster import NAMED_MAX
 from sim.play.site import AGREE_MS_MAX
 from sim.play.times import time_text
 
 HEADINGS = ("from", "to", "what happens", "side", "served", "delayed", "refused", "longest wait")
 TEXT_COLUMNS = 4
-NAMED_MAX = 5
 
 
 def in_words(outcome: Outcome) -> str:
-    paragraphs = ([setting(outcome)], summary(outcome), _aligned([HEADINGS, *rows(outcome)]), *details(outcome))
+    paragraphs = (setting(outcome), summary(outcome), _aligned([HEADINGS, *rows(outcome)]), *details(outcome))
     return "\n\n".join("\n".join(lines) for lines in paragraphs)
 
 
-def setting(outcome: Outcome) -> str:
+def setting(outcome: Outcome) -> list[str]:
     hosts = _counted(outcome.hosts, "host")
-    return f"Played {time_text(outcome.played_ms)} of {hosts} in {outcome.iprange}, with seed {outcome.seed}."
+    lines = [f"Played {time_text(outcome.played_ms)} of {hosts} in {outcome.iprange}, with seed {outcome.seed}."]
+    if outcome.equal_shares:
+        lines.append(
+            "All hosts formed the ring together, so they began with equal shares. Hosts that join own less, and run"
+            " dry sooner: `founders = 1` plays that."
+        )
+    elif joined := outcome.hosts - outcome.founders:
+        lines.append(f"{_counted(outcome.founders, 'host')} formed the ring, and {joined} joined it before the run.")
+    return lines
 
 
 def summary(outcome: Outcome) -> list[str]:

@@ -37,7 +37,7 @@ def page(outcome: Outcome, title: str) -> str:
     parts = [
         '<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">',
         f"<title>{escape(title)}</title><style>{STYLE}</style><main><h1>{escape(title)}</h1>",
-        _tags("p", [answer.setting(outcome)]),
+        _tags("p", answer.setting(outcome)),
         *(_tags("h2" if "NOT MET" in line or "VIOLATION" in line else "p", [line]) for line in answer.summary(outcome)),
         f"<ol>{_tags('li', events)}</ol>",
         *_chart(outcome, "Free addresses", free),

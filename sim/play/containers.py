@@ -47,7 +47,7 @@ class Containers(Checker):
         site.world.watch(self)
 
     def begin(self) -> None:
-        self._on.update(self._deployment.founders)
+        self._on.update(self._deployment.hosts)
         for host in self._deployment.loads:
             self._plan_start(host, 0)
 

@@ -97,7 +97,10 @@ class Deployment:
     iprange: str
     roster: Roster
     """Also has the hosts that join later."""
-    founders: tuple[str, ...]
+    hosts: tuple[str, ...]
+    """Those that are in the ring when the run begins."""
+    founders: int
+    """How many of the first `hosts` have formed the ring. The others have joined it."""
     loads: Mapping[str, Load]
     """By host."""
     duration_ms: int
@@ -117,7 +120,7 @@ class Deployment:
         current = [event for event in begun if begin < event.end_ms or begin == event.at_ms]
         joined = [host for event in begun if event.kind is Kind.JOIN for host in event.hosts]
         gone = {host for e in begun if e.kind in (Kind.LEAVE, Kind.REMOVE) and e not in current for host in e.hosts}
-        hosts = [host for host in (*self.founders, *joined) if host not in gone]
+        hosts = [host for host in (*self.hosts, *joined) if host not in gone]
         sides = sides_of(hosts, [event.sides for event in current])
         title = "; ".join(dict.fromkeys(event.heading(self.roster.describe(event.hosts)) for event in current))
         return Period(begin, end, title or CALM, sides)

@@ -120,8 +120,7 @@ class Operator:
         self._world.crash(name)
         if kind is Kind.LOSE_DISK:
             self._dead.append(host.settings.peer)
-            self._world.lose_disk(host, host.settings.init)
-            self._world.crashed(host)  # checkers read the disk of a host that is down
+            self._site.lose_disk(name)
 
     def _start(self, name: str, kind: Kind) -> None:
         self._daemon_down[name] -= 1

@@ -58,6 +58,9 @@ class Sample(Struct):
 class Outcome(Struct):
     iprange: str
     hosts: int
+    founders: int
+    equal_shares: bool
+    """Several hosts have formed the ring, and none has joined before the run."""
     seed: int
     played_ms: int
     violation: str | None

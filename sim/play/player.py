@@ -20,7 +20,7 @@ def play(deployment: Deployment, seed: int, passed: Callable[[int], object] = la
 
     Raises RingIpamError if the hosts refuse the address plan.
     """
-    site = Site(deployment.roster, deployment.founders, deployment.iprange, deployment.plan, seed)
+    site = Site(deployment.roster, deployment.hosts, deployment.founders, deployment.iprange, deployment.plan, seed)
     phases = _phases(deployment)
     containers = Containers(site, deployment, phases)
     operator = Operator(site, containers, deployment.events, deployment.duration_ms)
@@ -43,7 +43,9 @@ def play(deployment: Deployment, seed: int, passed: Callable[[int], object] = la
     counts = {key: sum(getattr(side, key) for side in sides) for key in ("served", "delayed", "refused")}
     return Outcome(
         iprange=deployment.iprange,
-        hosts=len(deployment.founders),
+        hosts=len(deployment.hosts),
+        founders=deployment.founders,
+        equal_shares=deployment.founders == len(deployment.hosts) > 1,
         seed=seed,
         played_ms=played_ms,
         violation=violation,

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+from ringipam import features
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_range
 from ringipam.model.config import check_timeout
@@ -31,7 +32,19 @@ DELAY_MS_MAX = 10_000
 OFF_MS = 60_000
 """How long a machine is off, unless its event says."""
 
-KEYS = ("iprange", "hosts", "duration", "starts_per_minute", "lifetime", "timeout", "plan", "pool", "expect", "event")
+KEYS = (
+    "iprange",
+    "hosts",
+    "founders",
+    "duration",
+    "starts_per_minute",
+    "lifetime",
+    "timeout",
+    "plan",
+    "pool",
+    "expect",
+    "event",
+)
 OPTIONS = {
     Kind.SPLIT: ("for",),
     Kind.CRASH: ("for", "every"),
@@ -53,7 +66,8 @@ def load(path: Path) -> Deployment:
     top.allow(KEYS)
     roster = Roster()
     iprange = top.need("iprange", lambda value: str(parse_range(_text(value))), '"10.32.0.0/22"')
-    founders = top.need("hosts", roster.add, "3")
+    hosts = tuple(top.need("hosts", roster.add, "3"))
+    founders = top.get("founders", partial(check_founders, hosts), len(hosts))
     duration_ms = top.need("duration", _length, '"30m"')
     if duration_ms > DURATION_MS_MAX:
         raise top.error(["duration"], f"duration: at most {time_text(DURATION_MS_MAX)} can be simulated")
@@ -67,19 +81,25 @@ def load(path: Path) -> Deployment:
     expect = top.table("expect")
     expect.allow(("refused", "delayed"))
     most = {key: expect.need(key, partial(_count, least=0, most=STARTS_MAX), "") for key in expect.values}
-    deployment = Deployment(iprange, roster, tuple(founders), loads, duration_ms, timeout_ms, plan, events, most)
+    deployment = Deployment(iprange, roster, hosts, founders, loads, duration_ms, timeout_ms, plan, events, most)
     _check_size(top, deployment)
     return deployment
 
 
 def load_plan(path: Path) -> Plan:
     """Return the address plan in a file, or raise RequestError."""
+    features.modules("requests")  # they add their tables to the plan
     file = Table.read(path)
     try:
         return read_plan(file.values)
     except RequestError as error:
         keys = error.details.get("keys")
         raise file.error(keys if isinstance(keys, list) else [], error.message) from None
+
+
+def check_founders(hosts: Sequence[str], value: object) -> int:
+    """Return how many of these hosts form the ring, or raise RequestError."""
+    return _count(value, least=1, most=len(hosts))
 
 
 def _check_size(top: Table, deployment: Deployment) -> None:

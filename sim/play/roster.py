@@ -6,10 +6,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ringipam.errors import RequestError
-from ringipam.model.names import check_name, host_named
+from ringipam.model.names import check_name, host_named, names_text
 from ringipam.model.text import probably_meant, typed
 
 HOSTS_MAX = 100
+NAMED_MAX = 5
+"""How many hosts a text names."""
 
 
 class Roster:
@@ -69,11 +71,11 @@ class Roster:
         return sides
 
     def describe(self, hosts: Iterable[str]) -> str:
-        """Name these hosts, and whole groups by their names."""
+        """Name the first of these hosts, and whole groups by their names."""
         chosen = dict.fromkeys(hosts)
         if len(chosen) == len(self.group_of) > 1:
             return "all hosts"
         partial = {group for host, group in self.group_of.items() if host not in chosen or not group}
-        return ", ".join(
-            dict.fromkeys(host if self.group_of[host] in partial else self.group_of[host] for host in chosen)
+        return names_text(
+            [host if self.group_of[host] in partial else self.group_of[host] for host in chosen], NAMED_MAX
         )

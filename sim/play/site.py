@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import permutations, product
 from typing import Any
 
@@ -12,7 +13,8 @@ from ringipam.api.request import Verb
 from ringipam.core.events import Effect, Event
 from ringipam.core.peer import Peer
 from ringipam.errors import DaemonUnreachableError, NotReadyError, RequestError, RingIpamError
-from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX
+from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, Init, Mode
+from ringipam.model.networks import TAG, Networks
 from ringipam.model.plan import Plan
 from sim.checkers.leases import NoAddressLeasedTwice
 from sim.checkers.possession import NoAddressPossessedTwice
@@ -24,6 +26,8 @@ TIMEOUT_MS = round(TIMEOUT_S * 1_000)
 COPIES, OLDER_RING_MS = 2, 5_000
 """The defaults of a daemon."""
 AGREE_MS_MAX = 120_000
+SHARE_MS_MAX = 5_000
+"""How long the next host waits until a new host has its first addresses. A full range has none to give."""
 LOOK_MS = 100
 
 Sides = Sequence[Sequence[str]]
@@ -37,10 +41,18 @@ class _NoTrace(Trace):
 
 
 class Site:
-    """Its hosts have formed their ring and know the plan. Whatever lets time pass can raise Violation."""
+    """Its hosts are in their ring and know the plan. Whatever lets time pass can raise Violation.
 
-    def __init__(self, roster: Roster, founders: Sequence[str], iprange: str, plan: Plan | None, seed: int) -> None:
+    The first `founding` hosts form the ring together. The other hosts join it one after another.
+    """
+
+    def __init__(
+        self, roster: Roster, hosts: Sequence[str], founding: int, iprange: str, plan: Plan | None, seed: int
+    ) -> None:
         self.roster = roster
+        founders, self._joiners = hosts[:founding], hosts[founding:]
+        has_networks = plan is not None and Networks.in_documents(plan.table_documents())
+        self._tags = (TAG,) if has_networks else ()
         self.world = world = World(
             seed,
             founders,
@@ -60,6 +72,10 @@ class Site:
             self._launch(name)
         self.perform(founders[0], Prime(TIMEOUT_MS))
         self.settle()
+        for name in self._joiners:
+            self.join(name)
+            world.run_until(partial(self._owns_addresses, name), SHARE_MS_MAX, LOOK_MS)
+            self.settle()
         if plan is not None:
             try:
                 self.perform(founders[0], Apply(plan))
@@ -78,9 +94,21 @@ class Site:
         self.world.add_host(name, "observer", [host.name for host in self.world.members()])
         self._launch(name)
 
+    def _owns_addresses(self, name: str) -> bool:
+        return self.free(name, "") > 0
+
+    def lose_disk(self, name: str) -> None:
+        """Empty the disk of a host that is down. Where hosts have joined, a founder comes back as they did."""
+        host = self.world.hosts[name]
+        if self._joiners:  # or else the only founder would form a second ring
+            dial = tuple(other.settings.address for other in self.world.members() if other is not host)
+            host.settings = replace(host.settings, init=Init(Mode.OBSERVER), dial=dial)
+        self.world.lose_disk(host, host.settings.init)
+        self.world.crashed(host)  # checkers read the disk of a host that is down
+
     def _launch(self, name: str) -> None:
         host = self.world.hosts[name]
-        tags = tuple(filter(None, (self.roster.group_of[name], name)))
+        tags = tuple(filter(None, (self.roster.group_of[name], name, *self._tags)))
         host.settings = replace(host.settings, tags=tags, always_waits=True)
         host.start()
 

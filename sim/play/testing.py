@@ -14,8 +14,9 @@ from ringipam.client.daemon import DaemonInterface
 from ringipam.errors import RequestError
 from ringipam.model.address import Network, parse_range
 from ringipam.model.arguments import as_number
-from sim.play.reading import load_plan
-from sim.play.roster import Roster
+from ringipam.model.names import names_text
+from sim.play.reading import check_founders, load_plan
+from sim.play.roster import NAMED_MAX, Roster
 from sim.play.site import Site
 from sim.play.times import parse_ms
 
@@ -31,6 +32,9 @@ class Cluster:
     >>> cluster.heal()
 
     `hosts` is a number (`host1`, `host2`, …), or a number for each group: `{"rack1": 2}` makes `rack1-1` and `rack1-2`.
+    The first `founders` hosts form the ring, and the others join it. By default all hosts are founders, and own equal
+    shares. `founders=1` is a cluster that `ringipam setup` makes host by host, where later hosts own far less.
+
     `plan` is the file of an address plan. The same `seed` and the same calls give the same results.
 
     Time passes only within a call. That call raises Violation if two hosts ever own or lease the same address.
@@ -41,13 +45,18 @@ class Cluster:
         hosts: int | Mapping[str, int] = 3,
         iprange: str | Network = "10.32.0.0/24",
         *,
+        founders: int | None = None,
         plan: str | Path | None = None,
         seed: int = 1,
     ) -> None:
         roster = Roster()
         names = roster.add(hosts)
         whole = str(parse_range(str(iprange)))
-        self._site = Site(roster, names, whole, None if plan is None else load_plan(Path(plan)), seed)
+        try:
+            founding = len(names) if founders is None else check_founders(names, founders)
+        except RequestError as error:
+            raise RequestError(f"founders: {error.message}") from None
+        self._site = Site(roster, names, founding, whole, None if plan is None else load_plan(Path(plan)), seed)
         self._hosts = {name: Host(self._site, name) for name in names}
 
     @property
@@ -62,7 +71,7 @@ class Cluster:
         """Return the host with this name, or raise RequestError."""
         found = self._site.roster.find(name)
         if len(found) > 1:
-            raise RequestError(f"{name} is a group: name one of {', '.join(found)}")
+            raise RequestError(f"{name} is a group: name one of {names_text(found, NAMED_MAX)}")
         return self._hosts[found[0]]
 
     @property

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +13,7 @@ import pytest
 
 from sim.__main__ import main
 from sim.mutants import applied
+from sim.play.answer import in_words
 from sim.play.chart import page
 from sim.play.outcome import Outcome
 from sim.play.player import play
@@ -214,3 +218,70 @@ def test_a_split_within_another_one_of_the_same_hosts_heals_nothing() -> None:
 
     assert healed(outcome) == [("split", 30_000)]
     assert {phase.what for phase in outcome.phases} == {"calm", "split"}
+
+
+def test_a_host_that_has_joined_lasts_less_long_alone_and_the_answer_says_who_has_joined() -> None:
+    text = 'iprange = "10.32.0.0/22"\nhosts = 4\nduration = "20s"\n'
+    events = 'at = "1s", split = ["host4"]', 'at = "10s", burst = 300, on = "host4"'
+
+    equal, joined = played(*events, text=text), played(*events, text=f"{text}founders = 1\n")
+
+    assert equal.served > 3 * joined.served > 0
+    assert [(one.founders, one.equal_shares) for one in (equal, joined)] == [(4, True), (1, False)]
+    for said in in_words(equal), page(equal, "my.toml"):
+        assert "equal shares" in said
+        assert "founders = 1" in said
+    assert "1 host formed the ring, and 3 joined it" in in_words(joined)
+    assert "equal" not in in_words(joined)
+
+
+def test_the_only_founder_joins_its_ring_again_after_a_lost_disk() -> None:
+    outcome = played('at = "5s", lose_disk = "a-1", for = "5s"', text=f"{SMALL}founders = 1\n")
+
+    assert healed(outcome) == [("lost disk of a-1", 10_000)]
+    assert outcome.refused == 0
+
+
+def test_the_answer_names_only_a_few_of_many_hosts() -> None:
+    text = 'iprange = "10.32.0.0/26"\nhosts = 12\nduration = "20s"\n'
+
+    outcome = played('at = "1s", split = ["host1"]', 'at = "10s", burst = 9, on = "host1"', text=text)
+
+    assert [side.name for side in outcome.phases[-1].sides] == ["host1", "host2, host3, host4, host5, host6 and 6 more"]
+    assert len(outcome.phases[-1].sides[1].hosts) == 11
+    assert outcome.refusals[0].message.count(" owns ") == 4
+    assert "and 8 more hosts own " in outcome.refusals[0].message
+
+
+WHOLE_PLAN = """\
+pool.pods = { cidr = "10.32.0.16/28" }
+pool.blue = { cidr = "10.32.0.32/28", hosts = ["ringipam.networks"] }
+pool.lan = { cidr = "10.32.0.48/28", announce = ["dhcp"] }
+group.web = { addresses = ["203.0.113.9/24"] }
+tenant.acme = { pools = ["pods"] }
+network.blue = { subnets = ["10.32.0.32/28"] }
+keep.db = { pods = ["db/pg-*"], for = "1h" }
+namespaces.shop = { match = ["shop"], pools = ["pods"] }
+"""
+IN_A_NEW_PROCESS = """\
+import sys
+from ringipam_sim import Cluster
+from sim.__main__ import main
+if sys.argv[1] == "play":
+    sys.exit(main(["play", "my.toml"]))
+assert Cluster(plan="plan.toml")["host1"].allocate("web", pool="blue")
+"""
+
+
+@pytest.mark.feature("tenants", "networks", "pods", "virtual")
+@pytest.mark.parametrize("how", ["play", "Cluster"])
+def test_a_plan_with_the_tables_of_all_features_is_taken(how: str) -> None:
+    """In this process, other tests have loaded the features."""
+    Path("plan.toml").write_text(WHOLE_PLAN)
+    saved(f'{SMALL}plan = "plan.toml"\npool = {{ a = "pods", b = "blue" }}\nexpect = {{ refused = 0 }}\n')
+    env = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}
+
+    command = [sys.executable, "-c", IN_A_NEW_PROCESS, how]
+    done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=300, check=False)
+
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -58,6 +58,8 @@ SPLIT = 'split = [["rack1"], ["rack2"]]\nfor = "15m"'
         ("rack1 = 3", "rack1 = true", 2, "a number of hosts"),
         ("rack1 = 3", '"<b>" = 3', 2, "the name of a group"),
         ("rack1 = 3", "rack2-1 = 3", 2, "rack2-1 is the name of a host and of a group"),
+        ("= 60", "= 60\nfounders = 6", 4, "founders: write a whole number from 1 to 5, not 6"),
+        ("= 60", "= 60\nfounders = true", 4, "founders: write a whole number"),
         ("= 60", "= nan", 3, "a number from 0"),
         ("= 60", "= { rack3 = 1 }", 3, "no host or group 'rack3'"),
         ("= 60", "= 4000", 3, "600,000 starts"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import doctest
+import re
 from datetime import timedelta
 from ipaddress import ip_network
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from ringipam import Client
-from ringipam.errors import DaemonUnreachableError, InUseError, RequestError
+from ringipam.errors import DaemonUnreachableError, InUseError, NoSpaceError, RequestError
 from ringipam_sim import Cluster, Violation
 from sim.mutants import applied
 from sim.play import testing
@@ -73,6 +74,29 @@ def test_the_plan_counts(tmp_path: Path) -> None:
     assert lease.address in ip_network("10.32.0.64/28")
 
 
+@pytest.mark.parametrize(("founders", "owned"), [(None, 256), (4, 256), (2, 64), (1, 64)])
+def test_a_host_that_joins_owns_less_than_a_founder(founders: int | None, owned: int) -> None:
+    cluster = Cluster(4, "10.32.0.0/22", founders=founders)
+
+    assert cluster["host4"].status()["free"] in (owned, owned - 1)  # it may own the broadcast address
+    assert sum(host.status()["free"] for host in cluster) == 1_022
+
+
+def test_a_refusal_names_a_few_hosts_and_first_those_that_may_have_addresses() -> None:
+    cluster = Cluster(8, "10.32.0.0/27")
+    assert all(host.allocate("own") for host in cluster)
+    cluster.split("host8")
+    cluster.advance("1m")
+
+    with pytest.raises(NoSpaceError) as refused:
+        [cluster["host1"].allocate(f"c{number}") for number in range(31)]
+
+    named = refused.value.message.partition(": ")[2].split(", ")
+    assert len(refused.value.details["holders"]) > len(named) == 5
+    assert re.fullmatch(r"host8 owns \d+ \(unreachable for \d+ s\)", named[0])
+    assert re.fullmatch(r"and \d more hosts own \d+ \(none free\)", named[-1])
+
+
 def test_wrong_arguments_are_refused() -> None:
     cluster = Cluster({"rack": 2})
 
@@ -81,6 +105,8 @@ def test_wrong_arguments_are_refused() -> None:
         lambda: cluster.split("rak"),
         lambda: cluster.advance(-1),
         lambda: Cluster(0),
+        lambda: Cluster(2, founders=0),
+        lambda: Cluster(2, founders=3),
     ):
         with pytest.raises(RequestError):
             wrong()
