@@ -22,6 +22,7 @@ from msgspec import Meta, UnsetType, structs
 
 from ringipam import features
 from ringipam.api import legacy
+from ringipam.api.events import EventsReport
 from ringipam.api.request import OPERATIONS, Operation, Report, dict_name
 from ringipam.api.views import ShowRing, ShowStatus
 
@@ -33,7 +34,9 @@ RESULTS = f'''"""The dictionaries that the methods of the library return, for ty
 {GENERATED}
 """
 
-from typing import Any, Literal, NotRequired, TypedDict
+from typing import Any, Literal, NotRequired
+
+from typing_extensions import TypedDict  # before Python 3.12, pydantic refuses that of `typing`
 '''
 STUB = f"""# The methods of the library, and the arguments of `Config`. {GENERATED}
 
@@ -125,7 +128,9 @@ class Results:
         hints, notes = {}, {}
         for field in structs.fields(report):
             hint = spelled(field.type, self.name_of)
-            hints[field.encode_name] = f"NotRequired[{hint}]" if UnsetType in get_args(field.type) else hint
+            is_omitted = report.__struct_config__.omit_defaults and not field.required
+            may_lack = is_omitted or UnsetType in get_args(field.type)
+            hints[field.encode_name] = f"NotRequired[{hint}]" if may_lack else hint
             notes[field.encode_name] = next(_descriptions(field.type), "")
         for key, hint in self._old.get(report, {}).items():
             hints[key], notes[key] = hint, "Old: for programs of release 0.1."
@@ -208,6 +213,7 @@ def sources() -> dict[Path, str]:
     for one in operations:
         if issubclass(one.answer, Report) and any(f"results.{dict_name(one.answer)}:" in text for text in written):
             results.name_of(one.answer)
+    results.name_of(EventsReport)  # only the clients have a method for it
     classes = [
         "class AsyncMethods:\n" + "".join(f"    async {text}" for text in served),
         "class BlockingMethods:\n" + "".join(f"    {text}" for text in [*written, *served]),

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
         RequestTimeoutError,
         RingIpamError,
         StoreError,
+        UnauthorizedError,
     )
     from ringipam.library import open_node
     from ringipam.model.public import Lease
@@ -57,6 +58,7 @@ __all__ = [
     "RequestTimeoutError",
     "RingIpamError",
     "StoreError",
+    "UnauthorizedError",
     "open_dual_stack",
     "open_node",
 ]

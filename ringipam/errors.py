@@ -59,6 +59,12 @@ class RequestTimeoutError(RequestError):
     code = "timeout"
 
 
+class UnauthorizedError(RingIpamError):
+    """The daemon needs a token, and the caller's is missing, wrong, expired or revoked. Nothing was changed."""
+
+    code = "unauthorized"
+
+
 class ForbiddenError(RingIpamError):
     """The caller's token does not permit the request. Nothing was changed."""
 

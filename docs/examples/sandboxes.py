@@ -10,7 +10,8 @@ from contextlib import asynccontextmanager
 from fastapi import FastAPI, Request
 from fastapi.responses import JSONResponse
 
-from ringipam import AsyncClient, RingIpamError
+from ringipam import AsyncClient, Lease, RingIpamError
+from ringipam.results import GuestDict
 
 STATUS = {"bad_request": 400, "not_found": 404, "no_space": 507}
 """By the code of an error. The others are not the caller's fault."""
@@ -26,11 +27,16 @@ app = FastAPI(lifespan=lifespan)
 
 
 @app.put("/sandboxes/{name}")
-async def create(name: str, request: Request) -> dict[str, str]:
-    """Return the address of a sandbox. A repeated request gets the same one."""
+async def create(name: str, request: Request) -> Lease:
+    """Return the lease of a sandbox. A repeated request gets the same one."""
     # With the prefix, callers cannot name the leases of other programs.
-    lease = await request.state.ipam.allocate(f"sandbox-{name}")
-    return {"address": lease.interface, "lease": lease.lease}
+    return await request.state.ipam.allocate(f"sandbox-{name}")
+
+
+@app.get("/sandboxes/{name}/network")
+async def network(name: str, request: Request) -> GuestDict:
+    """Return the address, gateway, name servers and MTU of a sandbox."""
+    return await request.state.ipam.guest(f"sandbox-{name}")
 
 
 @app.delete("/sandboxes/{name}", status_code=204)

@@ -34,7 +34,7 @@ def document() -> Schema:
 
 
 def render(found: Schema) -> str:
-    blocks = []
+    blocks = ["## Authentication", found["components"]["securitySchemes"]["token"]["description"]]
     for title, own in (("Requests", True), ("Weave Net's paths", False)):
         blocks.append(f"## {title}")
         for path, operations in sorted(found["paths"].items()):
@@ -49,6 +49,8 @@ def render(found: Schema) -> str:
 
 def _operation(operation: Schema) -> Iterator[str]:
     yield f"{operation['summary']} Permission: `{operation['x-permission']}`."
+    if operation.get("x-once"):
+        yield "Do not [repeat it](http.md#repeating-a-request) blindly after a lost answer."
     rows = [_row(one["name"], one["schema"], one["required"], one["in"]) for one in operation["parameters"]]
     for content in operation.get("requestBody", {}).get("content", {}).values():
         rows += _fields(content.get("schema", {}), "body")

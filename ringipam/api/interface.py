@@ -5,19 +5,21 @@ Most follow from their request (ringipam.api.request). Those that do more than s
 
 from __future__ import annotations
 
+import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Interface, IPv6Interface
 from typing import TYPE_CHECKING, Any, Literal
 
 from ringipam.api.cluster import RemovePeers, ShowPlan
+from ringipam.api.guest import ShowGuest
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Leases, Reconcile, Release
 from ringipam.api.request import Verb
 from ringipam.api.typed import AsyncMethods
 from ringipam.api.views import ShowStatus, ShowUsage
 from ringipam.errors import ForbiddenError, NotFoundError, RequestError
 from ringipam.model.address import Address, Network, address_text, parse_address, parse_cidr
-from ringipam.model.arguments import as_number, as_text, as_texts, wrong_type
+from ringipam.model.arguments import as_number, as_text, as_text_mapping, as_texts, wrong_type
 from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S, check_age
 from ringipam.model.lease import BLOCK, LASTING, check_ids
 from ringipam.model.public import Lease
@@ -25,6 +27,14 @@ from ringipam.model.text import typed
 
 if TYPE_CHECKING:
     from ringipam import results
+
+
+class _Seconds(float):
+    """A number that can be told from an equal one."""
+
+
+USUAL_TIMEOUT = _Seconds(TIMEOUT_S)
+"""The default of `timeout`. A client puts its own timeout in its place, but not in place of a caller's 30."""
 
 
 class Interface(AsyncMethods, ABC):
@@ -44,7 +54,7 @@ class Interface(AsyncMethods, ABC):
         self,
         id: str,  # noqa: A002
         subnet: str | Network | None = None,
-        timeout: float = TIMEOUT_S,
+        timeout: float = USUAL_TIMEOUT,
         labels: Mapping[str, str] | None = None,
         class_: Literal["container", "static"] = "container",
         pool: str = "",
@@ -66,7 +76,7 @@ class Interface(AsyncMethods, ABC):
         self,
         id: str,  # noqa: A002
         subnets: Iterable[str | Network],
-        timeout: float = TIMEOUT_S,
+        timeout: float = USUAL_TIMEOUT,
         labels: Mapping[str, str] | None = None,
     ) -> list[Lease]:
         """Allocate an address of each subnet, in their order, or none. Raises the same errors as `allocate`."""
@@ -76,7 +86,7 @@ class Interface(AsyncMethods, ABC):
         self,
         id: str,  # noqa: A002
         interface: str | IPv4Interface | IPv6Interface | Address,
-        timeout: float = TIMEOUT_S,
+        timeout: float = USUAL_TIMEOUT,
         labels: Mapping[str, str] | None = None,
     ) -> Lease:
         """Claim exactly this address, such as `10.32.0.9/12`, for `id`. Raises InUseError, which names the holder.
@@ -193,9 +203,54 @@ class Interface(AsyncMethods, ABC):
         age_s = check_age(as_number("older_than", older_than))
         return await self._leases(Reconcile, live=live, older_than_s=age_s, labels=labels or {}, dry_run=dry_run)
 
-    async def leases(self, cluster: bool = False) -> list[Lease]:
-        """Return all leases of this host, or of all reachable hosts."""
-        return await self._leases(Leases, cluster=cluster)
+    async def leases(
+        self,
+        cluster: bool = False,
+        *,
+        id: str | None = None,  # noqa: A002
+        match: str = "",
+        host: str = "",
+        class_: str = "",
+        labels: Mapping[str, str] | None = None,
+        pool: str = "",
+        older_than: float = 0.0,
+    ) -> list[Lease]:
+        """Return the leases of this host, or of all reachable hosts, that meet all given conditions.
+
+        :param cluster: List the leases of all hosts.
+        :param id: Only the leases of this holder.
+        :param match: Only ids that match this pattern, with `*` and `?`.
+        :param host: Only leases that this host issued.
+        :param class_: Only leases of this class.
+        :param labels: Only leases with all of these labels.
+        :param pool: Only addresses of this pool.
+        :param older_than: Only leases that are at least so many seconds old.
+        """
+        wanted = {} if labels is None else as_text_mapping("labels", labels)
+        return await self._leases(
+            Leases,
+            cluster=cluster,
+            id=id,
+            match=match,
+            host=host,
+            class_=class_,
+            labels=json.dumps(wanted, ensure_ascii=False) if wanted else "",
+            pool=pool,
+            older_than_s=check_age(as_number("older_than", older_than)),
+        )
+
+    async def guest(self, id: str | Lease, address: str | Address | None = None) -> results.GuestDict:  # noqa: A002
+        """Return the gateway, name servers, search domain and MTU for a guest on this host, where they are known.
+
+        Give a `Lease`, or the id of its holder. If the id has several leases, `address` chooses one. Raises
+        NotFoundError if there is no such lease. A tenant may ask too.
+        """
+        if isinstance(id, Lease):
+            if address is not None:
+                raise RequestError("a Lease has its own address: give no other address with it")
+            return await self.guest(id.id, id.address)
+        found: results.GuestDict = await self.perform(ShowGuest, id=id, address=address)
+        return found
 
     async def status(self) -> results.StatusDict:
         """Return the state of the node, as in `ringipam status --json`."""
@@ -203,7 +258,7 @@ class Interface(AsyncMethods, ABC):
         return status
 
     async def remove_peers(
-        self, *peers: str, off: bool = False, force: bool = False, dry_run: bool = False, timeout: float = TIMEOUT_S
+        self, *peers: str, off: bool = False, force: bool = False, dry_run: bool = False, timeout: float = USUAL_TIMEOUT
     ) -> results.RemovalDict:
         """Remove peers and take over their addresses. Returns `removed`, `taken`, `without` and `also` (docs/http.md).
 

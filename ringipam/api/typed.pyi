@@ -383,8 +383,34 @@ class BlockingMethods:
         than `older_than` seconds, claimed addresses, whole blocks, leases that an integration of ringipam made, and
         leases without all `labels`. With `dry_run` nothing is released."""
 
-    def leases(self, cluster: bool = False) -> list[Lease]:
-        """Return all leases of this host, or of all reachable hosts."""
+    def leases(
+        self,
+        cluster: bool = False,
+        *,
+        id: str | None = None,
+        match: str = "",
+        host: str = "",
+        class_: str = "",
+        labels: Mapping[str, str] | None = None,
+        pool: str = "",
+        older_than: float = 0.0,
+    ) -> list[Lease]:
+        """Return the leases of this host, or of all reachable hosts, that meet all given conditions.
+
+        :param cluster: List the leases of all hosts.
+        :param id: Only the leases of this holder.
+        :param match: Only ids that match this pattern, with `*` and `?`.
+        :param host: Only leases that this host issued.
+        :param class_: Only leases of this class.
+        :param labels: Only leases with all of these labels.
+        :param pool: Only addresses of this pool.
+        :param older_than: Only leases that are at least so many seconds old."""
+
+    def guest(self, id: str | Lease, address: str | Address | None = None) -> results.GuestDict:
+        """Return the gateway, name servers, search domain and MTU for a guest on this host, where they are known.
+
+        Give a `Lease`, or the id of its holder. If the id has several leases, `address` chooses one. Raises
+        NotFoundError if there is no such lease. A tenant may ask too."""
 
     def status(self) -> results.StatusDict:
         """Return the state of the node, as in `ringipam status --json`."""

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from ringipam.errors import RequestError
-from ringipam.model.arguments import as_path
-from ringipam.model.config import SOCKET_VARIABLE, default_socket
+from ringipam.model.arguments import as_path, wrong_type
+from ringipam.model.config import SOCKET_VARIABLE, default_socket, socket_path
 from ringipam.model.text import read_text
 
 if TYPE_CHECKING:
@@ -22,13 +22,13 @@ TOKEN_VARIABLE = "RINGIPAM_TOKEN_FILE"
 @dataclass(frozen=True, slots=True)
 class DaemonAddress:
     name: str
-    """The address as given by the user."""
+    """The address for messages."""
     path: Path | None
     """The path of a unix socket; None for TCP."""
     host: str = ""
     port: int = 0
     context: ssl.SSLContext | None = None
-    token: str | None = None
+    token: str | None = field(default=None, repr=False)
 
 
 def daemon_address(
@@ -37,21 +37,27 @@ def daemon_address(
     ca: str | Path | None = None,
     cert: str | Path | None = None,
     key: str | Path | None = None,
+    token: str | None = None,
 ) -> DaemonAddress:
-    """Return the address and credentials for `socket`, which is a path or `http[s]://HOST:PORT`.
+    """Return the address and credentials for `socket`, which is a path, `unix://PATH` or `http[s]://HOST:PORT`.
 
-    The default is the socket that `ringipam launch` creates. `token_file` (or RINGIPAM_TOKEN_FILE) contains the token.
-    `ca` certifies the daemon; if it is None, the system's authorities do. `cert` and `key` identify the caller. Raises
-    RequestError.
+    The default is the socket that `ringipam launch` creates. Without `token`, `token_file` (or RINGIPAM_TOKEN_FILE)
+    contains the token. `ca` certifies the daemon; if it is None, the system's authorities do. `cert` and `key` identify
+    the caller. Raises RequestError.
     """
     if socket is not None:
         as_path("socket", socket)
+    if token is not None and token_file is not None:
+        raise RequestError("give token or token_file, not both")
+    token = None if token is None else _checked(token)
     name = str(socket or os.environ.get(SOCKET_VARIABLE) or default_socket())
     if not name.startswith(("http://", "https://")):
-        return DaemonAddress(name, Path(name))
+        path = socket_path(name)
+        return DaemonAddress(str(path) if name.startswith("unix:") else name, path)
     host, port = _endpoint(name)
     context = _context(ca, cert, key) if name.startswith("https:") else None
-    return DaemonAddress(name, None, host, port, context, _token(token_file or os.environ.get(TOKEN_VARIABLE)))
+    token = token or _token(token_file or os.environ.get(TOKEN_VARIABLE))
+    return DaemonAddress(name, None, host, port, context, token)
 
 
 def _endpoint(name: str) -> tuple[str, int]:
@@ -62,6 +68,17 @@ def _endpoint(name: str) -> tuple[str, int]:
     except ValueError:
         pass
     raise RequestError(f"a daemon's address is a socket's path or http[s]://HOST:PORT, not {name!r}")
+
+
+def _checked(token: object) -> str:
+    """Return a token that fits into a header. No message shows it, as it is a secret."""
+    if not isinstance(token, str):
+        raise wrong_type("token", "text", token)
+    if not (word := token.strip()):
+        raise RequestError("the token is empty")
+    if not (word.isascii() and word.isprintable()) or " " in word:
+        raise RequestError("a token is one word of printable ASCII characters, without `Bearer`")
+    return word
 
 
 def _token(path: str | Path | None) -> str | None:

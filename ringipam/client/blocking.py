@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import socket as sockets
-from collections.abc import Callable, Coroutine
+import time
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import wraps
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
+from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.legacy import written_out
 from ringipam.api.request import Verb
 from ringipam.api.typed import BlockingMethods
 from ringipam.client.daemon import DaemonInterface
+from ringipam.client.events import Events
+from ringipam.model.config import TIMEOUT_S
+
+if TYPE_CHECKING:
+    from ringipam import results
 
 T = TypeVar("T")
 
@@ -38,14 +45,33 @@ def _blocking(method: Callable[..., Coroutine[Any, Any, Any]]) -> Callable[..., 
     return blocking
 
 
+async def _sleep(seconds: float) -> None:
+    time.sleep(seconds)
+
+
+def _each(events: Events) -> Iterator[results.EventDict]:
+    while (event := _finished(_next(events))) is not None:
+        yield event
+
+
+async def _next(events: Events) -> results.EventDict | None:
+    return await anext(events, None)
+
+
 class Client(BlockingMethods):
     """The methods of a node, carried out by the daemon at `socket`. The default is the socket of `ringipam launch`.
 
-    `socket` may also be `http[s]://HOST:PORT`, the address of a daemon's `--http`, with a token or a certificate
-    (ringipam.client.address). The client connects when it is first used, and again after the daemon was restarted.
-    Every
-    method raises DaemonUnreachableError if no daemon answers, and otherwise the same errors as the node's method. Use
-    it as a context manager, or call `close`; a client that is deleted closes its connection too.
+    The client connects when it is first used, and again after the daemon was restarted. Every method raises
+    DaemonUnreachableError if no daemon answers, and otherwise the same errors as the node's method. Use it as a context
+    manager, or call `close`; a client that is deleted closes its connection too.
+
+    :param socket: A path, `unix://PATH`, or `http[s]://HOST:PORT` for a daemon's `--http`.
+    :param token: The token for `--http`. A unix socket ignores tokens.
+    :param token_file: A file with the token, instead of `token`. Default: that of RINGIPAM_TOKEN_FILE.
+    :param ca: The authority of the daemon's certificate. Default: the system's authorities.
+    :param cert: The caller's certificate, for a daemon with `--http-ca`.
+    :param key: The key of `cert`.
+    :param timeout: The default of each call's `timeout`, in seconds. The client waits 20 s longer for the answer.
     """
 
     def __init__(
@@ -56,8 +82,12 @@ class Client(BlockingMethods):
         ca: str | Path | None = None,
         cert: str | Path | None = None,
         key: str | Path | None = None,
+        token: str | None = None,
+        timeout: float = TIMEOUT_S,
     ) -> None:
-        self._daemon: DaemonInterface = _Daemon(socket, token_file=token_file, ca=ca, cert=cert, key=key)
+        self._daemon: DaemonInterface = _Daemon(
+            socket, token_file=token_file, ca=ca, cert=cert, key=key, token=token, timeout=timeout
+        )
 
     def __del__(self) -> None:
         if hasattr(self, "_daemon"):
@@ -72,6 +102,22 @@ class Client(BlockingMethods):
     def close(self) -> None:
         """Close the connection. The next call opens a new one."""
         _finished(self._daemon.aclose())
+
+    def events(
+        self, after: int | None = 0, *, follow: bool = True, interval: float = 1.0, timeout: float = USUAL_TIMEOUT
+    ) -> Iterator[results.EventDict]:
+        """Iterate over the daemon's events, oldest first, and wait for new ones.
+
+        An event of the kind `gap` stands for events that were missed, and one of the kind `restart` for a restart of
+        the daemon. After either, read the state again. A node in this process has no events.
+
+        :param after: Begin after the event with this number: 0 for all that the daemon has, None for only new ones.
+        :param follow: If false, end after the events that the daemon has now.
+        :param interval: Ask the daemon every so many seconds.
+        :param timeout: How long the daemon may be away once it has answered. Then its error is raised.
+        """
+        daemon = self._daemon
+        return _each(Events(daemon.perform, _sleep, after, follow, interval, daemon._timeout_of(timeout)))
 
     def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         """Send one request, with its arguments as users name them. The other methods use it; programs need not."""

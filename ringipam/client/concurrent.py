@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from contextlib import AbstractContextManager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import anyio
 from anyio.abc import ByteStream, SocketAttribute
 
+from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
 from ringipam.client.daemon import DaemonInterface
+from ringipam.client.events import Events
+
+if TYPE_CHECKING:
+    from ringipam import results
 
 CONNECT_S = 10.0
 CONNECTIONS_MAX = 32
@@ -55,6 +61,12 @@ class AsyncClient(DaemonInterface):
 
     async def __aexit__(self, kind: object, error: object, at: object) -> None:
         await self.aclose()
+
+    def events(
+        self, after: int | None = 0, *, follow: bool = True, interval: float = 1.0, timeout: float = USUAL_TIMEOUT
+    ) -> AsyncIterator[results.EventDict]:
+        """Like `Client.events`, for `async for`. A wait that is cancelled loses no event."""
+        return Events(self.perform, anyio.sleep, after, follow, interval, self._timeout_of(timeout))
 
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         self._slots = self._slots or anyio.Semaphore(CONNECTIONS_MAX)

@@ -19,12 +19,21 @@ from urllib.parse import quote, urlencode
 
 from msgspec.json import encode as encode_json
 
+from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.legacy import Interface
 from ringipam.api.request import Json, Operation, Report, Verb, in_path
 from ringipam.client.address import daemon_address
 from ringipam.client.answers import AnswerParser, is_stale
-from ringipam.errors import DaemonUnreachableError, NotFoundError, RequestError, RingIpamError, error_from_code
-from ringipam.model.arguments import as_text_mapping, as_texts
+from ringipam.errors import (
+    DaemonUnreachableError,
+    NotFoundError,
+    NotReadyError,
+    RequestError,
+    RingIpamError,
+    UnauthorizedError,
+    error_from_code,
+)
+from ringipam.model.arguments import as_number, as_text_mapping, as_texts
 from ringipam.model.config import OLDER_THAN_S, SOCKET_VARIABLE, SYSTEM_SOCKET, TIMEOUT_S, check_timeout, default_socket
 from ringipam.model.lease import check_ids, not_listed
 from ringipam.model.public import Lease
@@ -50,12 +59,9 @@ class Connection(Protocol):
 
 
 class DaemonInterface(Interface):
-    """The methods of a node, carried out by the daemon at `socket`. The default is the socket of `ringipam launch`.
+    """The methods of a node, carried out by a daemon. `ringipam.Client` explains the arguments."""
 
-    `socket` may also be `http[s]://HOST:PORT`, the address of a daemon's `--http`, with a token or a certificate
-    (ringipam.client.address). The client connects when needed, and again after the daemon was restarted. Every method
-    raises DaemonUnreachableError if no daemon answers, and otherwise the same errors as the node's method.
-    """
+    _timeout_s = TIMEOUT_S
 
     def __init__(
         self,
@@ -65,14 +71,21 @@ class DaemonInterface(Interface):
         ca: str | Path | None = None,
         cert: str | Path | None = None,
         key: str | Path | None = None,
+        token: str | None = None,
+        timeout: float = TIMEOUT_S,
     ) -> None:
-        self._door = daemon_address(socket, token_file, ca, cert, key)
+        self._door = daemon_address(socket, token_file, ca, cert, key, token)
+        self._timeout_s = check_timeout(as_number("timeout", timeout))
         self._idle: list[tuple[Connection, AnswerParser, int]] = []
         """Each with the process that has opened it. After a fork, two processes would read each other's answers."""
 
     def __getstate__(self) -> dict[str, Any]:
         """A copy for another process opens its own connections."""
-        return {"_door": self._door, "_idle": []}
+        return {"_door": self._door, "_timeout_s": self._timeout_s, "_idle": []}
+
+    def _timeout_of(self, given: float | None) -> float:
+        """Return the timeout of a call: the client's, unless the caller has given one."""
+        return self._timeout_s if given is None or given is USUAL_TIMEOUT else given
 
     @abstractmethod
     async def _dial(self) -> Connection:
@@ -89,8 +102,11 @@ class DaemonInterface(Interface):
         If that connection breaks, a request that may be repeated is sent once more, on a new connection.
         """
         operation, name = kind.operation, self._door.name
+        timeout_s = check_timeout(as_number("timeout", self._timeout_of(arguments.get("timeout"))))
+        if any(outer.parameter == "timeout" for outer in operation.fields.values()):
+            arguments["timeout"] = timeout_s
+        timeout_s += GRACE_S
         arguments = operation.plain(arguments)  # without defaults, as earlier daemons refuse fields that are new
-        timeout_s = check_timeout(arguments.get("timeout", TIMEOUT_S)) + GRACE_S
         route, request = encode(operation, arguments, self._door.token)
         while self._idle:
             connection, answers, process = self._idle.pop()
@@ -211,7 +227,9 @@ def encode(operation: Operation, arguments: Json, token: str | None) -> tuple[st
 def decode(operation: Operation, status: int, body: bytes) -> Any:
     """Decode an answer. Raises a RingIpamError if it is an error."""
     if status == HTTPStatus.UNAUTHORIZED:
-        raise RingIpamError(body[:200].decode(errors="replace").strip())
+        raise UnauthorizedError(body[:200].decode(errors="replace").strip())
+    if status == HTTPStatus.SERVICE_UNAVAILABLE and body.endswith(b"try again\n"):  # too many connections
+        raise NotReadyError(body[:200].decode(errors="replace").strip())
     try:
         data = json.loads(body)
         if status < 300:

@@ -10,10 +10,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, NamedTuple
 
 from ringipam.api.request import Report, Verb
 from ringipam.host.announcements import Announcements
+from ringipam.host.guests import find_offer
 from ringipam.host.journal import Line
 from ringipam.host.presence import Presence
 from ringipam.host.strangers import Surroundings
@@ -79,6 +81,8 @@ class Host:
         self.on_routing: list[Callable[[], None]] = []
         """Called after each change of `routing`."""
         self.dns: Resolver | None = None
+        self.tunnel_mtu: Callable[[], Awaitable[int | None]] | None = None
+        """Returns None unless the packets of containers go through tunnels."""
         self.follow_containers: Callable[[Callable[[Mapping[int, Endpoint]], None]], Awaitable[None]]
         """Calls its argument with what container engines know of each address, until it is cancelled."""
         self.on_reload: list[Callable[[Config], None]] = []
@@ -92,6 +96,7 @@ async def open_network(node: Node, log: Sequence[Line] = (), *, only_looks: bool
     """Look for strangers, and announce the addresses of features, during the block."""
     with Netlink() as netlink, Changes(INTERFACES) as changes, Presence() as presence:
         host = Host(node, AddressTable(netlink, changes), presence, log)
+        node.find_offer = partial(find_offer, host)
         async with running() as nursery:
             if host.announcements.is_able:
                 await nursery.start(host.announcements.run)

@@ -166,10 +166,19 @@ def default_data_dir() -> Path:
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "ringipam"
 
 
+def socket_path(text: str) -> Path:
+    """Return the path in `PATH` or `unix://PATH`, or raise RequestError. As in docker-py, the latter is absolute."""
+    if not text.startswith("unix://"):
+        return Path(text)
+    if not (path := text.removeprefix("unix://").lstrip("/")):
+        raise RequestError(f"{text} names no socket: write it like unix://{SYSTEM_SOCKET}")
+    return Path("/", path)
+
+
 def default_socket() -> Path:
     """Return the default of --socket."""
     if told := os.environ.get(SOCKET_VARIABLE):
-        return Path(told)
+        return socket_path(told)
     if os.geteuid() == 0:
         return SYSTEM_SOCKET
     return Path(os.environ.get("XDG_RUNTIME_DIR") or f"/tmp/ringipam-{os.geteuid()}") / "ringipam/ringipam.sock"

@@ -10,7 +10,7 @@ import ipaddress
 from collections.abc import Mapping
 from datetime import datetime
 from functools import lru_cache
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from msgspec import Struct, field
 
@@ -89,6 +89,21 @@ class Lease(Struct, frozen=True, gc=False):
             host=str(data["host"]),
             since=parse_time(str(data["since"])),
             labels={str(key): str(value) for key, value in labels.items()},
+        )
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: object, handler: Any) -> Any:
+        """Let pydantic, and so FastAPI, read and write a lease in the form of `as_json`. Only pydantic calls this."""
+        from pydantic_core import core_schema
+
+        from ringipam.results import LeaseDict
+
+        fields = handler.generate_schema(LeaseDict)
+        parsed = core_schema.no_info_after_validator_function(cls.from_json, fields)
+        return core_schema.json_or_python_schema(
+            parsed,
+            core_schema.union_schema([core_schema.is_instance_schema(Lease), parsed]),
+            serialization=core_schema.plain_serializer_function_ser_schema(Lease.as_json, return_schema=fields),
         )
 
     def __dir__(self) -> list[str]:

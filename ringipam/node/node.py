@@ -11,6 +11,7 @@ from typing import Any
 import trio
 from msgspec.structs import replace
 
+from ringipam.api.guest import DescribeGuest, FindOffer, offer_nothing
 from ringipam.api.host import Farewell, LookAround
 from ringipam.api.legacy import WITH_OLD_FIELDS, DualStack
 from ringipam.api.request import Answer, Verb
@@ -124,6 +125,8 @@ class Node(DualStack):
         self.config = config
         self.warning_sources: list[Callable[[], list[str]]] = [credentials.warnings]
         """Functions that return warnings for `status`. They are called for each `status`."""
+        self.find_offer: FindOffer = offer_nothing
+        """Tells what this host knows of the network of a guest."""
         self._disk = disk
         self._listeners = listeners
         self._credentials = credentials
@@ -202,6 +205,8 @@ class Node(DualStack):
         """Return the answer once it is durable. Raises RingIpamError if the answer is an error."""
         if isinstance(verb, History):  # works even if the disk is full
             return await self._environment.in_thread(history, self.config.data_dir, verb.address)
+        if isinstance(verb, DescribeGuest):
+            return await verb.answer(self.ask, self.find_offer)
         if isinstance(verb, LookAround):
             self._surroundings = replace(verb, answers={})
         while not self._closing:

@@ -16,6 +16,16 @@ from ringipam.server.v1 import STATUS_OF_ERROR, refusal
 Schema = dict[str, Any]
 
 REFERENCE = "#/components/schemas/{name}"
+TOKEN = {
+    "type": "http",
+    "scheme": "bearer",
+    "description": (
+        "Over TCP, send `Authorization: Bearer TOKEN` with a token of `ringipam token add`, `--http-token-file` or"
+        " `--http-read-token-file`. Its role must include the `x-permission` of the operation. The unix socket needs no"
+        " token, nor does a daemon that has none. A daemon with `--http-ca` also demands a client certificate."
+    ),
+}
+UNAUTHORIZED = {"description": "The token is missing, wrong, expired or revoked.", "content": {"text/plain": {}}}
 
 
 class DoneReport(Report):
@@ -63,7 +73,11 @@ def document(routes: Sequence[Route], version: str) -> Schema:
         "openapi": "3.1.0",
         "info": {"title": "ringipam", "version": version},
         "paths": paths,
-        "components": {"schemas": json.schema_components([*reports, ErrorReport], ref_template=REFERENCE)[1]},
+        "security": [{"token": []}, {}],  # the empty one stands for the callers that need none
+        "components": {
+            "schemas": json.schema_components([*reports, ErrorReport], ref_template=REFERENCE)[1],
+            "securitySchemes": {"token": TOKEN},
+        },
     }
     # The schema of the class `RingReport` is called `Ring`.
     renamed: Schema = json.decode(json.encode(found).replace(b'Report"', b'"'))
@@ -90,8 +104,11 @@ def _operation(route: Route) -> Schema:
         "parameters": [_parameter(name, "path", properties[name], True) for name in named],
         "responses": {
             **{str(code): _answer(code, what) for code, what in route.answers.items()},
+            **({} if route.permission == "public" else {"401": UNAUTHORIZED}),
             "default": _refusal(route),
         },
+        **({"security": []} if route.permission == "public" else {}),
+        **({"x-once": True} if route.once else {}),
     }
     if route.raw:
         operation["requestBody"] = {"required": True, "content": {"application/octet-stream": {}}}

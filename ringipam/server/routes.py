@@ -56,6 +56,8 @@ class Route:
     """Declares the fields of the request. If it is None, there are only those in the path."""
     raw: bool = False
     """Whether the body and the errors have their own format."""
+    once: bool = False
+    """Whether a client must not repeat it after a lost answer."""
 
 
 class NoRouteError(Exception):

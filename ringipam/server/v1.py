@@ -118,7 +118,9 @@ def _route(operation: Operation, path: str, show: Callable[[Any], Awaitable[obje
     codes = (OK, CREATED) if name in ("allocate", "claim") else (OK,)
     answers = dict.fromkeys(map(int, codes), operation.answer)
     about = (operation.kind.__doc__ or "").partition("\n")[0]
-    return Route(operation.method, path, name, about, respond, refusal, answers, operation.permission, form)
+    return Route(
+        operation.method, path, name, about, respond, refusal, answers, operation.permission, form, once=operation.once
+    )
 
 
 def daemon_view(kind: type[Verb], show: Callable[[Any], Awaitable[object]]) -> Route:

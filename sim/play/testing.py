@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from ringipam.api.cluster import RemovePeers
+from ringipam.api.guest import DescribeGuest
 from ringipam.api.request import Verb
 from ringipam.client.blocking import Client
 from ringipam.client.daemon import DaemonInterface
@@ -116,6 +117,8 @@ class _SimulatedDaemon(DaemonInterface):
         raise NotImplementedError
 
     async def _ask(self, verb: Verb) -> Any:
+        if isinstance(verb, DescribeGuest):
+            return await verb.answer(self._ask)
         if isinstance(verb, RemovePeers) and verb.off and not verb.dry_run:  # the user says that they stay off
             for host in self._site.world.hosts.values():
                 if not host.up and any(peer == host.name or peer.startswith(f"{host.name}.") for peer in verb.peers):

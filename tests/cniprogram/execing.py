@@ -132,9 +132,9 @@ def daemon(path: Path, *behaviours: Behaviour) -> Iterator[list[Request]]:
     def serve() -> None:
         for behaviour in behaviours:
             connection, _ = listener.accept()
-            if over.is_set():
-                return
             with connection:
+                if over.is_set():
+                    return
                 connection.settimeout(LONG_S)
                 asked.append(read_request(connection))
                 behaviour(connection)

@@ -376,6 +376,21 @@ def test_environment_variables_override_the_built_in_paths(program: Program, tmp
     assert program.tombstones() == []
 
 
+@pytest.mark.parametrize("scheme", ["unix://", "unix:/"])
+def test_the_variable_can_be_a_url_as_for_other_clients(program: Program, tmp_path: Path, scheme: str) -> None:
+    with daemon(tmp_path / "other", says(answer(200, b"{}"))):
+        assert program.call("CHECK", env={"RINGIPAM_SOCKET": f"{scheme}{tmp_path}/other"}).status == 0
+
+
+@pytest.mark.parametrize("command", ["ADD", "DEL", "GC"])
+def test_a_request_whose_answer_is_lost_is_not_sent_again(program: Program, command: str) -> None:
+    with daemon(program.socket, says(b""), says(answer(200, b"{}"))) as asked:
+        done = program.call(command)
+
+    assert len(asked) == 1
+    assert (done.status, len(program.tombstones())) == ((0, 1) if command == "DEL" else (1, 0))
+
+
 def test_a_socket_path_that_no_socket_can_have_is_said(program: Program) -> None:
     done = program.call("ADD", env={"RINGIPAM_SOCKET": "/" + "x" * 107})
 

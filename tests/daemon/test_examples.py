@@ -18,8 +18,10 @@ import http_page
 import pytest
 from ports import free_port
 from process import ALONE, Daemon
+from pydantic import TypeAdapter
 
-from ringipam import Client
+from ringipam import Client, Lease, results
+from ringipam.api.request import OPERATIONS, REQUIRED, dict_name
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "docs/examples"
@@ -93,7 +95,9 @@ def test_the_web_service_allocates_releases_and_passes_on_refusals(client: Clien
     try:
         status, made = ask(port, "PUT", "/sandboxes/a")
 
-        assert (status, [made["address"]]) == (200, [lease.interface for lease in client.lookup("sandbox-a")])
+        assert (status, [made]) == (200, [lease.as_json() for lease in client.lookup("sandbox-a")])
+        assert ask(port, "GET", "/sandboxes/a/network") == (200, client.guest("sandbox-a"))
+        assert {"LeaseDict", "GuestDict"} <= ask(port, "GET", "/openapi.json")[1]["components"]["schemas"].keys()
         assert ask(port, "PUT", "/sandboxes/a") == (200, made)
         assert ask(port, "PUT", "/sandboxes/a%20b")[0] == 400
         assert ask(port, "DELETE", f"/sandboxes/a?lease={made['lease']}") == (204, None)
@@ -102,6 +106,20 @@ def test_the_web_service_allocates_releases_and_passes_on_refusals(client: Clien
     finally:
         server.kill()
         server.wait(20)
+
+
+def test_pydantic_takes_a_lease_and_every_type_of_result(client: Client) -> None:
+    lease, adapter = client.allocate("typed"), TypeAdapter(Lease)
+    kinds = {name: TypeAdapter(kind) for name, kind in vars(results).items() if re.fullmatch(r"(?!Typed)\w+Dict", name)}
+
+    assert adapter.validate_json(adapter.dump_json(lease)) == lease == adapter.validate_python(lease.as_json())
+    assert all(kind.json_schema() for kind in kinds.values())
+    arguments = {"why": [lease.address], "history": [lease.address], "address_map": [lease.subnet], "find": ["typed"]}
+    for operation in OPERATIONS:
+        can_ask = operation.name in arguments or all(one.default is not REQUIRED for one in operation.fields.values())
+        if operation.method == "GET" and operation.has_method and can_ask and operation.name != "audit":
+            found = getattr(client, operation.name)(*arguments.get(operation.name, ()))
+            assert kinds[dict_name(operation.answer)].validate_python(found) == found, operation.name
 
 
 def test_the_http_reference_is_made_from_the_document_that_the_daemon_serves(client: Client, api_port: int) -> None:

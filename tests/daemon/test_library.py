@@ -5,6 +5,7 @@ import pickle
 import re
 import subprocess
 import sys
+import tomllib
 from contextlib import asynccontextmanager
 from ipaddress import ip_address, ip_interface, ip_network
 from pathlib import Path
@@ -190,7 +191,18 @@ def test_a_configuration_takes_objects_and_paths_as_text(tmp_path):
             Config("10.32.0.0/12", **wrong)
 
 
-@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("docs/library.md", 3)])
+@pytest.fixture
+def with_the_plan_of_the_manual(running):
+    (plan,) = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/library.md").read_text(), re.DOTALL)
+    with Client(running.socket) as client:
+        client.prime()
+        client.apply(tomllib.loads(plan))
+        yield
+        client.apply({})
+
+
+@pytest.mark.usefixtures("with_the_plan_of_the_manual")
+@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("docs/library.md", 5)])
 def test_the_examples_print_what_their_comments_say(page, count, running, tmp_path, monkeypatch):
     monkeypatch.setenv("RINGIPAM_SOCKET", str(running.socket))
     programs = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)

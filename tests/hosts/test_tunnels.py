@@ -184,6 +184,14 @@ def test_cni_install_gives_containers_the_mtu_of_the_tunnel(cloud: Cloud, tmp_pa
     assert " mtu 1420 " in host.run(f"ip link show {INTERFACE}")
 
 
+def test_a_guest_gets_the_mtu_of_the_tunnel(cloud: Cloud) -> None:
+    host = cloud.hosts[0]
+    host.allocate("guest")
+
+    assert host.view("guest?id=guest")["mtu"] == 1420
+    assert host.http("DELETE", "/v1/leases/guest")[0] == 200
+
+
 def test_the_address_in_the_tunnel_is_neither_released_nor_reconciled(cloud: Cloud) -> None:
     host = cloud.hosts[0]
     own = host.tunnels()["addresses"]

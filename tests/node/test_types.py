@@ -63,7 +63,12 @@ def test_each_method_is_declared_with_its_parameters_and_a_docstring():
     classes = {one.name: one for one in ast.parse((ROOT / "ringipam/api/typed.pyi").read_text()).body[-3:]}
     declared = {one.name: one for one in classes["BlockingMethods"].body}
 
-    assert {name for name in dir(ringipam.Client) if not name.startswith("_")} == {*declared, "close", "perform"}
+    assert {name for name in dir(ringipam.Client) if not name.startswith("_")} == {
+        *declared,
+        "close",
+        "events",
+        "perform",
+    }
     for name, function in declared.items():
         assert ast.get_docstring(function), name
         names = {one.arg for one in ast.walk(function.args) if isinstance(one, ast.arg)}

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
+import pickle
 import socket
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager
 from ipaddress import ip_network
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -23,6 +25,7 @@ from ringipam.api.interface import Interface
 from ringipam.api.leases import Allocate, AllocateAll, Release
 from ringipam.errors import DaemonUnreachableError, InUseError, RequestError, RingIpamError
 from ringipam.model.plan import SETTLE_S
+from ringipam.server.connection import _reject
 from ringipam.server.surface import serve_api
 
 Verb = Callable[..., Awaitable[Any]]
@@ -303,6 +306,49 @@ async def test_a_daemon_that_never_answers_is_given_up(
     async with AsyncClient(tmp_path / "s") as client:
         with pytest.raises(DaemonUnreachableError, match="no answer within 25 s"):
             await client.allocate("c1", timeout=5)
+
+
+async def test_the_timeout_of_a_client_is_the_default_of_each_call(served: FakeNode, tmp_path: Path) -> None:
+    blocking = BlockingInThread(tmp_path / "s")
+    blocking._client = pickle.loads(pickle.dumps(Client(tmp_path / "s", timeout=4)))
+
+    for client in blocking, AsyncClient(tmp_path / "s", timeout=4):
+        served.asked.clear()
+        for named in ({}, {"timeout": 7}, {"timeout": 30.0}):
+            await client.allocate("c1", **named)
+            await client.allocate_all("c2", ["10.32.4.0/24"], **named)
+            await client.claim("c3", "10.32.0.9/12", **named)
+            await client.remove_peers("host2", off=True, **named)
+            await client.prime(**named)
+
+        assert [verb.timeout_ms for verb in served.asked] == [4_000] * 5 + [7_000] * 5 + [30_000] * 5
+        await client.aclose()
+
+
+@pytest.mark.parametrize("method", ["allocate", "lookup"])
+async def test_a_client_that_gives_up_after_its_own_timeout_does_not_say_that_no_lease_was_made(
+    served: FakeNode, tmp_path: Path, autojump_clock: trio.testing.MockClock, method: str
+) -> None:
+    served.holding = trio.Event()
+    async with AsyncClient(tmp_path / "s", timeout=2) as client:
+        with pytest.raises(DaemonUnreachableError, match="no answer within 22 s"):
+            await getattr(client, method)("c1")
+
+
+@pytest.mark.parametrize("timeout", [0, -1, float("inf"), float("nan"), "5", None, True])
+def test_a_client_refuses_what_is_no_timeout(tmp_path: Path, timeout: Any) -> None:
+    with pytest.raises(RequestError, match="timeout"):
+        Client(tmp_path / "s", timeout=timeout)
+
+
+async def test_a_daemon_with_too_many_connections_is_worth_a_retry(client: Any, tmp_path: Path) -> None:
+    ours, theirs = socket.socketpair()
+    with ours:
+        _reject(theirs, SimpleNamespace(context=lambda: None), "more than 1024 connections")
+        refusal = ours.recv(65536)
+
+    with stranger(tmp_path / "s", [refusal]), pytest.raises(errors.NotReadyError, match="1024 connections"):
+        await client.status()
 
 
 async def test_a_short_timeout_does_not_give_up_on_a_daemon_that_waits_for_routes(

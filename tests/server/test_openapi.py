@@ -52,6 +52,15 @@ async def test_every_route_is_in_the_document_and_nothing_else(document: dict[st
     assert document["info"]["version"] == "1.2.3"
 
 
+async def test_the_document_says_how_to_authenticate_and_what_not_to_repeat(document: dict[str, Any]) -> None:
+    scheme, paths = document["components"]["securitySchemes"]["token"], document["paths"]
+
+    assert (scheme["type"], scheme["scheme"], document["security"]) == ("http", "bearer", [{"token": []}, {}])
+    assert all("401" in operation["responses"] for methods in paths.values() for operation in methods.values())
+    assert paths["/v1/leases/{id}"]["delete"]["x-once"]
+    assert "x-once" not in paths["/v1/leases"]["post"]
+
+
 async def test_every_reference_leads_somewhere_and_every_name_is_unique(document: dict[str, Any]) -> None:
     references = set(re.findall(r"#/components/schemas/(\w+)", str(document)))
     operations = [operation for methods in document["paths"].values() for operation in methods.values()]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import secrets
 import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -11,8 +12,9 @@ from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 
+from ringipam.api.events import EventReport, EventsReport, ShowEvents
 from ringipam.errors import RingIpamError
-from ringipam.features.page.requests import EventReport, EventsReport, NameRelease, PageReport, ShowEvents, ShowPage
+from ringipam.features.page.requests import NameRelease, PageReport, ShowPage
 from ringipam.host import Host
 from ringipam.host.journal import Line
 from ringipam.model.config import Config, is_loopback, parse_endpoint
@@ -39,7 +41,7 @@ HEADERS = (
 async def open_host(host: Host) -> AsyncIterator[None]:
     with suppress(RingIpamError):  # a failing disk is reported elsewhere
         await host.node.ask(NameRelease(release()))
-    host.views[ShowEvents] = partial(_events, host, time_text(datetime.now(UTC)))
+    host.views[ShowEvents] = partial(_events, host, time_text(datetime.now(UTC)), secrets.token_hex(8))
     host.views[ShowPage] = partial(_page, host.config)
     if host.config.http is not None:
         host.routes += (_file(path) for path in sorted(STATIC.iterdir()) if path.suffix in TYPES)
@@ -58,8 +60,8 @@ def _file(path: Path) -> Route:
     return Route("GET", where, "page", "A file of the page.", respond, refusal, {200: media_type}, "public")
 
 
-async def _events(host: Host, started: str, request: ShowEvents) -> EventsReport:
-    return EventsReport([_event(line) for line in list(host.log) if line.number > request.after], started)
+async def _events(host: Host, started: str, run: str, request: ShowEvents) -> EventsReport:
+    return EventsReport([_event(line) for line in list(host.log) if line.number > request.after], started, run)
 
 
 def _event(line: Line) -> EventReport:

@@ -4,7 +4,6 @@ from typing import Annotated, Literal
 
 from msgspec import UNSET, UnsetType
 
-from ringipam.api.fields import Time
 from ringipam.api.leases import CopyReport, LeaseReport
 from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.errors import RequestError
@@ -128,26 +127,6 @@ class Find(Request[HitsReport], frozen=True):
     """
 
     text: Annotated[str, Outer("What to look for.", _sought)]
-
-
-class EventReport(Report):
-    number: int
-    at: Time
-    level: Literal["info", "warning", "error"]
-    kind: Annotated[str, about("The same word for events of one kind, such as `unreachable`; often empty.")]
-    text: str
-
-
-class EventsReport(Report):
-    events: Annotated[list[EventReport], about("Oldest first.")]
-    started: Annotated[Time, about("When the daemon started. Numbers begin anew then.")]
-
-
-@served("GET /v1/events", "events", "read", daemon=True)
-class ShowEvents(Request[EventsReport], frozen=True):
-    """Show the latest lines of the daemon's log."""
-
-    after: Annotated[int, Outer("Only those with a greater number.")] = 0
 
 
 class PageReport(Report):

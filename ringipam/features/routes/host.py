@@ -80,6 +80,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     host.warn_by(keeper.warnings)
     host.views[ShowRoutes] = lambda _: keeper.show()
     host.views[ShowTunnels] = lambda _: keeper.show_tunnels()
+    host.tunnel_mtu = keeper.tunnel_mtu
     host.api_hooks.metrics.append(keeper.tunnel.metrics)
     host.before_stop.append(keeper.remove_if_none_is_needed)
     # All but the first can take long: name servers that do not answer, and the lock of iptables.
@@ -158,6 +159,10 @@ class RouteKeeper:
         await self._ask(None)
         await self._follow_with_tunnel()
         return await self.tunnel.show()
+
+    async def tunnel_mtu(self) -> int | None:
+        found = None if self.mode == "off" else await self.show_tunnels()
+        return found.mtu if found is not None and found.state == "on" else None
 
     async def _follow_with_tunnel(self) -> None:
         found, paths = self._found, Paths()

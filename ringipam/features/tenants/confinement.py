@@ -17,6 +17,7 @@ from typing import TypeVar, cast
 
 from msgspec.structs import replace
 
+from ringipam.api.guest import DescribeGuest
 from ringipam.api.leases import (
     AllLeased,
     Allocate,
@@ -48,6 +49,7 @@ ROUTES = frozenset(
         ("DELETE", "/v1/leases/{id}"),
         ("DELETE", "/v1/leases/{id}/{address}"),
         ("GET", "/v1/leases"),
+        ("GET", "/v1/guest"),
         ("GET", "/v1/usage"),
     }
 )
@@ -161,6 +163,9 @@ class TenantAsker:
                 return await self._release(verb)
             case Leases():
                 return await self._list(verb)
+            case DescribeGuest():
+                self._tenant.check_address(verb.lease.at)
+                return await self._ask(verb)
             case ShowUsage():
                 areas = (await self._ask(ShowUsage())).usage
                 return UsageReport([replace(area, hosts=[]) for area in areas if area.pool in self._tenant.pools])

@@ -23,6 +23,7 @@ FILE_ADMIN, FILE_READ = "a-token-that-does-all", "a-token-that-only-reads"
 
 PERMISSIONS = {
     "tenant reads": """
+        GET /v1/guest
         GET /v1/leases
         GET /v1/usage
     """,

@@ -303,6 +303,8 @@ static int choose_path(char *path, size_t size, const char *variable, const vola
     const char *told = getenv(variable);
     size_t at;
 
+    if (told && path == socket_path && strncmp(told, "unix://", 7) == 0)
+        told += told[7] == '/' ? 7 : 6; /* the path is absolute, also without a third slash */
     if (told && *told) {
         size_t length = strlen(told);
 

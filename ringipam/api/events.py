@@ -1,0 +1,27 @@
+"""The request for the daemon's log. The feature `page` answers it, and the clients follow it."""
+
+from typing import Annotated, Literal
+
+from ringipam.api.fields import Time
+from ringipam.api.request import Outer, Report, Request, about, served
+
+
+class EventReport(Report):
+    number: int
+    at: Time
+    level: Literal["info", "warning", "error"]
+    kind: Annotated[str, about("The same word for events of one kind, such as `unreachable`; often empty.")]
+    text: str
+
+
+class EventsReport(Report):
+    events: Annotated[list[EventReport], about("Oldest first.")]
+    started: Annotated[Time, about("When the daemon started. Numbers begin anew then.")]
+    run: Annotated[str, about("Differs after each start, also within one second.")]
+
+
+@served("GET /v1/events", "events", "read", daemon=True)
+class ShowEvents(Request[EventsReport], frozen=True):
+    """Show the latest lines of the daemon's log."""
+
+    after: Annotated[int, Outer("Only those with a greater number.")] = 0

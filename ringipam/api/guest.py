@@ -1,0 +1,101 @@
+"""What a guest needs beside its address: a gateway, name servers, a search domain and an MTU.
+
+The address plan comes first, and what the host knows fills the gaps. What neither knows is left empty, never guessed.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import Annotated, NamedTuple
+
+from msgspec import convert
+
+from ringipam.api.cluster import ShowPlan
+from ringipam.api.leases import LeaseList, Leases
+from ringipam.api.request import Answer, Ask, Outer, Report, Request, about, as_json, served
+from ringipam.errors import NotFoundError, RequestError
+from ringipam.model.address import address_text, parse_address, parse_listed
+from ringipam.model.lease import Lease, check_id, gateway_id
+from ringipam.model.names import names_text
+from ringipam.model.plan import Pool
+
+
+class GuestReport(Report):
+    """The network settings for the holder of a lease."""
+
+    id: str
+    address: str
+    prefix_len: int
+    gateway: Annotated[str | None, about("That of the pool, or else this host's in the subnet; null if unknown.")]
+    name_servers: Annotated[list[str], about("Those of the pool, or else this host's DNS server; empty if unknown.")]
+    search_domain: Annotated[str | None, about("The cluster's domain, if this host's DNS server is among them.")]
+    mtu: Annotated[int | None, about("The largest packet that reaches other hosts; null if unknown.")]
+
+
+@served("GET /v1/guest", "guest", "read", method=False)
+class ShowGuest(Request[GuestReport], frozen=True):
+    """Show the gateway, name servers, search domain and MTU for a lease, where they are known."""
+
+    id: Annotated[str, Outer("The holder of the lease.", check_id)]
+    address: Annotated[int | None, Outer("Chooses among several leases of the holder.", parse_listed, str)] = None
+
+    async def send(self, ask: Ask) -> Answer:
+        leases = [lease for lease in await _held(ask, self.id) if self.address in (None, lease.at)]
+        if not leases:
+            which = "" if self.address is None else f" of {address_text(self.address)}"
+            raise NotFoundError(f"{self.id} has no lease{which} on this host: allocate it, or ask the host that did")
+        if len(leases) > 1:
+            addresses = names_text([str(lease.address) for lease in leases])
+            raise RequestError(f"{self.id} has several addresses, so name one: {addresses}")
+        return await ask(DescribeGuest(leases[0]))
+
+
+class HostOffer(NamedTuple):
+    """What a host knows of the network of a guest."""
+
+    name_server: str | None = None
+    domain: str | None = None
+    mtu: int | None = None
+
+
+FindOffer = Callable[[Lease, bool], Awaitable[HostOffer]]
+"""Gets a lease, and whether its guest is on a LAN beside the host instead of behind the host."""
+
+
+async def offer_nothing(lease: Lease, is_on_lan: bool) -> HostOffer:
+    return HostOffer()
+
+
+class DescribeGuest(Request[GuestReport], frozen=True):
+    """The second half of `ShowGuest`. The node answers it, as the caller may not be allowed to read the plan."""
+
+    lease: Lease
+
+    async def answer(self, ask: Ask, find_offer: FindOffer = offer_nothing) -> GuestReport:
+        lease = self.lease
+        pools = convert(as_json(await ask(ShowPlan()))["plan"].get("pool", {}), dict[str, Pool])
+        pool = next((pool for pool in pools.values() if lease.at in pool.subnet.range), Pool(str(lease.subnet)))
+        offer = await find_offer(lease, bool(pool.announce) or not pool.managed)
+        servers = [address_text(parse_address(text)) for text in pool.dns] or list(filter(None, [offer.name_server]))
+        gateway = await self._gateway(ask, pool)
+        return GuestReport(
+            id=lease.id,
+            address=str(lease.address),
+            prefix_len=lease.prefix_len,
+            gateway=None if gateway is None or gateway == lease.at else address_text(gateway),
+            name_servers=servers,
+            search_domain=offer.domain if offer.name_server in servers else None,
+            mtu=offer.mtu,
+        )
+
+    async def _gateway(self, ask: Ask, pool: Pool) -> int | None:
+        """A guest reaches only a gateway in its own subnet, which can be smaller than the pool."""
+        subnet = self.lease.block
+        if pool.gateway and (planned := parse_address(pool.gateway)) in subnet.range:
+            return planned
+        own = {lease.at for lease in await _held(ask, gateway_id(subnet))}
+        return own.pop() if len(own) == 1 else None  # Docker and CNI can each have one, on different bridges
+
+
+async def _held(ask: Ask, holder: str) -> tuple[Lease, ...]:
+    found = await ask(Leases(holder, own=True))
+    assert isinstance(found, LeaseList)
+    return found.leases
