@@ -35,6 +35,7 @@ PACKAGES = (
     "ringipam/core/identity",
     "ringipam/core/leases",
     "sim/checkers",
+    "sim/checkers/*",
     "sim/faults",
 )
 SIMULATOR = (

@@ -52,7 +52,7 @@ from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyErr
 from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.model.lease import BLOCK
 from sim.checkers.base import Checker, frees
-from sim.checkers.idempotence import NETWORK
+from sim.checkers.leases.idempotence import NETWORK
 from sim.checkers.offered import sources
 from sim.faults import KINDS, plans, snapshots
 from sim.faults.fault import A

@@ -28,7 +28,7 @@ from ringipam.model.address import Range
 from ringipam.model.lease import STATIC, VIA, Lease, as_claimed, spare_pool
 from sim.actors.workload import UNLUCKY
 from sim.checkers.base import Checker
-from sim.checkers.use import WRONG_OFF, EachAddressHasOneUser, Use
+from sim.checkers.holders.use import WRONG_OFF, EachAddressHasOneUser, Use
 
 if TYPE_CHECKING:
     from sim.world.cluster import Request, World

@@ -19,7 +19,7 @@ from sim.faults.mistakes import AWAY_MS
 from sim.features.feature import TIMEOUT_MS
 
 if TYPE_CHECKING:
-    from sim.checkers.use import EachAddressHasOneUser
+    from sim.checkers.holders.use import EachAddressHasOneUser
     from sim.world.cluster import Request, World
     from sim.world.host import Host
 

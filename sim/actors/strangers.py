@@ -16,7 +16,7 @@ from sim.checkers.base import Checker, answers
 from sim.faults.situations import DEVICES
 
 if TYPE_CHECKING:
-    from sim.checkers.use import EachAddressHasOneUser
+    from sim.checkers.holders.use import EachAddressHasOneUser
     from sim.world.cluster import Request, World
 
 NETWORK = parse_cidr("10.0.0.0/27")

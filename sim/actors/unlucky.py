@@ -14,7 +14,7 @@ from sim.actors.workload import UNLUCKY
 
 if TYPE_CHECKING:
     from ringipam.model.address import Range
-    from sim.checkers.use import EachAddressHasOneUser
+    from sim.checkers.holders.use import EachAddressHasOneUser
     from sim.world.cluster import Request, World
 
 PAUSE_MS, TIMEOUT_MS = 500, 1_000

@@ -31,7 +31,7 @@ from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import BLOCK, SPARE, VIA, Lease
 from sim.actors.planners import NAMES
 from sim.checkers.base import answers, parts
-from sim.checkers.idempotence import NETWORK
+from sim.checkers.leases.idempotence import NETWORK
 from sim.world.cluster import Request, World
 
 ADDED = 250

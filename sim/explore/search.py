@@ -20,7 +20,7 @@ from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import ALL_ADDRESSES, address_text
 from ringipam.model.lease import lasting_class
-from sim.checkers.possession import overlap
+from sim.checkers.ownership.possession import overlap
 from sim.explore.node import (
     Commit,
     Crash,

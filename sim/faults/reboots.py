@@ -12,7 +12,7 @@ from ringipam.api.leases import Allocate
 from ringipam.model.lease import BLOCK, STATIC, Lease
 from sim.actors.workload import BRIDGE, OTHERS
 from sim.checkers.base import Checker
-from sim.checkers.use import EachAddressHasOneUser
+from sim.checkers.holders.use import EachAddressHasOneUser
 from sim.faults import mistakes, operators
 from sim.faults.fault import A, Fault, Kind, crash_for
 from sim.features.feature import TIMEOUT_MS

@@ -13,7 +13,7 @@ from ringipam.errors import RingIpamError
 from ringipam.model.plan import Plan
 
 if TYPE_CHECKING:
-    from sim.checkers.use import EachAddressHasOneUser
+    from sim.checkers.holders.use import EachAddressHasOneUser
     from sim.faults.fault import Fault
     from sim.world.cluster import World
 

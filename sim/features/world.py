@@ -21,9 +21,14 @@ from sim.actors.regrets import (
 )
 from sim.actors.strangers import NobodyGetsTheAddressOfADevice
 from sim.actors.unlucky import UnluckyUser
-from sim.checkers.promises import FormerUsersStay, OldDataIsVerified, RecoveryKeepsWhatWasTold, RecoverySparesTheLiving
-from sim.checkers.renames import RenamedPoolStaysClosed
-from sim.checkers.use import EachAddressHasOneUser
+from sim.checkers.holders.promises import (
+    FormerUsersStay,
+    OldDataIsVerified,
+    RecoveryKeepsWhatWasTold,
+    RecoverySparesTheLiving,
+)
+from sim.checkers.holders.use import EachAddressHasOneUser
+from sim.checkers.plan.renames import RenamedPoolStaysClosed
 from sim.faults.situations import DEVICES, TWO_RINGS
 from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS

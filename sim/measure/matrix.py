@@ -8,8 +8,8 @@ from itertools import combinations
 
 from ringipam.core.rng import Rng
 from sim.checkers import Checker, Violation, all_checkers
-from sim.checkers.healing import ConvergesInTime
-from sim.checkers.truth import NoSpaceIsTrue
+from sim.checkers.leases.truth import NoSpaceIsTrue
+from sim.checkers.members.healing import ConvergesInTime
 from sim.faults.fault import crash_for
 from sim.measure.load import Load, Pace
 from sim.measure.predict import percentiles

@@ -16,11 +16,11 @@ from dataclasses import asdict, dataclass, field
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.core.settings import Settings
 from sim.checkers import Checker
-from sim.checkers.agreement import OneRingIsFormed
-from sim.checkers.answers import EveryRequestAnswered
-from sim.checkers.judge import NobodyWasToldTwice
-from sim.checkers.leases import NoAddressLeasedTwice
-from sim.checkers.possession import NoAddressPossessedTwiceAmongMany
+from sim.checkers.leases.answers import EveryRequestAnswered
+from sim.checkers.leases.judge import NobodyWasToldTwice
+from sim.checkers.leases.twice import NoAddressLeasedTwice
+from sim.checkers.members.agreement import OneRingIsFormed
+from sim.checkers.ownership.possession import NoAddressPossessedTwiceAmongMany
 from sim.measure.load import Load, Pace
 from sim.measure.standing import standing
 from sim.measure.traffic import Counts, Traffic

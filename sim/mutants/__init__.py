@@ -10,42 +10,46 @@ from contextlib import contextmanager
 
 from ringipam.errors import RequestError
 from sim.features import modules
-from sim.mutants import (
-    durability,
-    election,
-    gateways,
-    gossip,
-    interrupted,
-    lasting,
-    outliving,
-    pools,
-    ranges,
-    rare,
-    removal,
-    replicas,
-    requests,
-    ring,
-    rules,
-    space,
-    two_rings,
-    use,
-)
 from sim.mutants.mutant import Edit, Explored, Mutant, Shown, edited
+from sim.mutants.rooms import (
+    conflicts,
+    core,
+    gossip,
+    holders,
+    identity,
+    lasting,
+    leases,
+    members,
+    ownership,
+    plan,
+    recovery,
+    ring,
+    rounds,
+    unleased,
+)
 
 __all__ = ["MUTANTS", "TESTED", "Edit", "Explored", "Mutant", "Shown", "applied", "known"]
 
-_WITH_BOTH_KINDS = gateways, interrupted, *modules("mutants")
-MUTANTS: dict[str, Mutant] = {
-    mutant.name: mutant
-    for theme in (ring, durability, election, gossip, requests, space, removal, ranges, use, *_WITH_BOTH_KINDS)
-    for mutant in getattr(theme, "MUTANTS", ())
-}
+_FILES = (
+    core,
+    ring,
+    gossip,
+    members,
+    unleased,
+    holders,
+    ownership,
+    identity,
+    lasting,
+    leases,
+    recovery,
+    rounds,
+    plan,
+    conflicts,
+    *modules("mutants"),
+)
+MUTANTS: dict[str, Mutant] = {mutant.name: mutant for file in _FILES for mutant in getattr(file, "MUTANTS", ())}
 """Caught by a checker on some seed, or by exploration."""
-TESTED: dict[str, Mutant] = {
-    mutant.name: mutant
-    for theme in (rules, replicas, lasting, outliving, pools, rare, two_rings, *_WITH_BOTH_KINDS)
-    for mutant in (theme.TESTED if hasattr(theme, "TESTED") else theme.MUTANTS)
-}
+TESTED: dict[str, Mutant] = {mutant.name: mutant for file in _FILES for mutant in getattr(file, "TESTED", ())}
 """Caught by the unit tests."""
 
 

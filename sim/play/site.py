@@ -16,8 +16,8 @@ from ringipam.errors import DaemonUnreachableError, NotReadyError, RequestError,
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, Init, Mode
 from ringipam.model.networks import TAG, Networks
 from ringipam.model.plan import Plan
-from sim.checkers.leases import NoAddressLeasedTwice
-from sim.checkers.possession import NoAddressPossessedTwice
+from sim.checkers.leases.twice import NoAddressLeasedTwice
+from sim.checkers.ownership.possession import NoAddressPossessedTwice
 from sim.play.roster import Roster
 from sim.world.cluster import World
 from sim.world.trace import Trace

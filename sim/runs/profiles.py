@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from ringipam.errors import RequestError
 from sim.checkers import all_checkers
-from sim.checkers.convergence import Convergence
-from sim.checkers.possession import NoAddressPossessedTwice
+from sim.checkers.members.convergence import Convergence
+from sim.checkers.ownership.possession import NoAddressPossessedTwice
 from sim.faults import KINDS
 from sim.faults.fault import A, B
 from sim.faults.situations import SITUATIONS

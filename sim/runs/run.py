@@ -13,8 +13,8 @@ from sim.actors.planners import PLANNED, Planners
 from sim.actors.workload import Script, Users
 from sim.checkers import Violation
 from sim.checkers.base import Checker
-from sim.checkers.healing import ConvergesInTime
-from sim.checkers.recovery import RisesFromEveryRecord
+from sim.checkers.core.restarts import RisesFromEveryRecord
+from sim.checkers.members.healing import ConvergesInTime
 from sim.coverage import Marks
 from sim.faults import KINDS, Fault, besides, draw, plans, reboots, schedule, snapshots, upgrades
 from sim.features.world import RANGES, Features, second_ring

@@ -19,7 +19,7 @@ from ringipam.core.wire.links import Message
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.lease import Lease
 from sim.checkers.base import Checker
-from sim.checkers.possession import NOTHING, Possession, durable_possession
+from sim.checkers.ownership.possession import NOTHING, Possession, durable_possession
 from sim.world.host import persisted
 
 if TYPE_CHECKING:

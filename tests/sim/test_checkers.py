@@ -21,50 +21,50 @@ from ringipam.core.rounds.pledges import Pledges
 from ringipam.core.wire.space import Dispute, Disputed
 from ringipam.model.address import Range
 from sim.checkers import Checker, all_checkers
-from sim.checkers.agreement import OneRingIsFormed
-from sim.checkers.answers import EveryRequestAnswered
-from sim.checkers.asking import EveryLeaseWasAskedFor
 from sim.checkers.base import Violation
-from sim.checkers.boots import StartsAreCounted
-from sim.checkers.bounds import NothingGrowsWithoutBound
-from sim.checkers.conflicts import NobodyIsContested
-from sim.checkers.convergence import Convergence
-from sim.checkers.durability import AcknowledgedIsDurable
-from sim.checkers.fenced import FencedIssuesNothing
-from sim.checkers.fitting import AnswersFitTheQuestion
-from sim.checkers.healing import ConvergesInTime
-from sim.checkers.idempotence import OneAllocationEach, SameAnswerAgain
-from sim.checkers.inside import LeasesInsidePossession
-from sim.checkers.judge import NobodyWasToldTwice
-from sim.checkers.lasting import LastingLeasesLast
-from sim.checkers.laws import RingsJoinInAnyOrder
-from sim.checkers.leaks import NothingLeaks
-from sim.checkers.leases import NoAddressLeasedTwice
-from sim.checkers.listed import DoubtfulIsListed
-from sim.checkers.memory import LostMemoryIsNoticed
-from sim.checkers.news import NewsTravelsFast
-from sim.checkers.pools import PoolsAreRespected
-from sim.checkers.possession import NoAddressPossessedTwice
-from sim.checkers.prefetch import PrefetchLeavesSome
-from sim.checkers.quarantine import ReleasedAddressesRest
-from sim.checkers.ranges import NewRangesAreKnownToTwo, RangesAreAgreedOn
-from sim.checkers.reached import RoutesLeadToTheContainers
-from sim.checkers.records import OneRecordAStep
-from sim.checkers.recovery import RisesFromEveryRecord
-from sim.checkers.releases import ReleasesFreeTheirOwn
-from sim.checkers.requests import SpaceIsGrantedOnce
-from sim.checkers.rounds import (
+from sim.checkers.core.bounds import NothingGrowsWithoutBound
+from sim.checkers.core.durability import AcknowledgedIsDurable
+from sim.checkers.core.records import OneRecordAStep
+from sim.checkers.core.restarts import RisesFromEveryRecord
+from sim.checkers.core.synced import DiskHoldsWhatMemoryDoes
+from sim.checkers.holders.lasting import LastingLeasesLast
+from sim.checkers.holders.quarantine import ReleasedAddressesRest
+from sim.checkers.holders.reached import RoutesLeadToTheContainers
+from sim.checkers.holders.releases import ReleasesFreeTheirOwn
+from sim.checkers.identity.boots import StartsAreCounted
+from sim.checkers.identity.conflicts import NobodyIsContested
+from sim.checkers.identity.fenced import FencedIssuesNothing
+from sim.checkers.identity.listed import DoubtfulIsListed
+from sim.checkers.identity.memory import LostMemoryIsNoticed
+from sim.checkers.leases.answers import EveryRequestAnswered
+from sim.checkers.leases.asking import EveryLeaseWasAskedFor
+from sim.checkers.leases.fitting import AnswersFitTheQuestion
+from sim.checkers.leases.idempotence import OneAllocationEach, SameAnswerAgain
+from sim.checkers.leases.judge import NobodyWasToldTwice
+from sim.checkers.leases.together import NothingIsHalfDone
+from sim.checkers.leases.truth import NoSpaceIsTrue
+from sim.checkers.leases.twice import NoAddressLeasedTwice
+from sim.checkers.members.agreement import OneRingIsFormed
+from sim.checkers.members.convergence import Convergence
+from sim.checkers.members.healing import ConvergesInTime
+from sim.checkers.members.news import NewsTravelsFast
+from sim.checkers.ownership.grants import SpaceIsGrantedOnce
+from sim.checkers.ownership.inside import LeasesInsidePossession
+from sim.checkers.ownership.leaks import NothingLeaks
+from sim.checkers.ownership.possession import NoAddressPossessedTwice
+from sim.checkers.ownership.prefetch import PrefetchLeavesSome
+from sim.checkers.ownership.witnesses import NewcomersAreVouchedFor
+from sim.checkers.plan.pools import PoolsAreRespected
+from sim.checkers.ring.laws import RingsJoinInAnyOrder
+from sim.checkers.ring.size import RingStaysSmall
+from sim.checkers.rounds.ranges import NewRangesAreKnownToTwo, RangesAreAgreedOn
+from sim.checkers.rounds.takeovers import (
     EpochsAndStandingsGoOn,
     NothingStaysSuspended,
     OnlyTheSilentAreRemoved,
     PromisesAreKept,
     TakeoversWerePromised,
 )
-from sim.checkers.size import RingStaysSmall
-from sim.checkers.synced import DiskHoldsWhatMemoryDoes
-from sim.checkers.together import NothingIsHalfDone
-from sim.checkers.truth import NoSpaceIsTrue
-from sim.checkers.witnesses import NewcomersAreVouchedFor
 from sim.mutants import MUTANTS
 from sim.mutants.command import shown
 from sim.runs.plan import Plan

@@ -10,9 +10,9 @@ from ringipam.api.views import ShowConflicts
 from ringipam.core.ring.intervals import Intervals
 from sim.actors.liar import LIES, Liar
 from sim.checkers import Checker
-from sim.checkers.leases import NoAddressLeasedTwice
-from sim.checkers.possession import NoAddressPossessedTwice
-from sim.checkers.synced import DiskHoldsWhatMemoryDoes
+from sim.checkers.core.synced import DiskHoldsWhatMemoryDoes
+from sim.checkers.leases.twice import NoAddressLeasedTwice
+from sim.checkers.ownership.possession import NoAddressPossessedTwice
 from sim.world.cluster import World
 
 LYING_MS = 6_000

@@ -9,8 +9,10 @@ import subprocess
 import sys
 from contextlib import suppress
 from dataclasses import replace
+from importlib import import_module
 from itertools import chain
 from pathlib import Path
+from pkgutil import iter_modules
 
 import pytest
 
@@ -18,7 +20,7 @@ from ringipam.core.ownership.donor import Donor
 from ringipam.errors import RequestError
 from sim.__main__ import main
 from sim.checkers import all_checkers
-from sim.mutants import MUTANTS, TESTED, Edit, Mutant, Shown, applied
+from sim.mutants import MUTANTS, TESTED, Edit, Mutant, Shown, applied, known, rooms
 from sim.mutants.command import SEEDS, hunt, plan_of, shown
 from sim.mutants.mutant import edited
 from sim.runs.run import Plan, Run, run
@@ -46,6 +48,20 @@ def test_every_edit_fits_the_source() -> None:
     for name in TESTED:
         with applied(name):
             pass
+
+
+def test_a_mutant_is_filed_by_the_room_that_it_changes() -> None:
+    for file in iter_modules(rooms.__path__):
+        module = import_module(f"{rooms.__name__}.{file.name}")
+        for mutant in (*getattr(module, "MUTANTS", ()), *getattr(module, "TESTED", ())):
+            assert known(mutant.name) is mutant
+            assert file.name in {room_of(edit) for edit in mutant.edits}, mutant.name
+
+
+def room_of(edit: Edit) -> str:
+    path = getattr(edit.of, "fget", edit.of).__module__
+    found = re.match(r"ringipam\.(?:core\.(\w+)\.|model\.(plan)$)", path)
+    return found[1] or found[2] if found else "core"
 
 
 def test_there_are_enough_of_them_and_each_is_another() -> None:

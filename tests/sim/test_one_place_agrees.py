@@ -32,7 +32,7 @@ from ringipam.model.address import address_text
 from ringipam.model.lease import BLOCK
 from sim.actors.gateways import GATEWAY
 from sim.checkers.base import Checker
-from sim.checkers.use import OFFER
+from sim.checkers.holders.use import OFFER
 from sim.mutants.mutant import Edit, edited
 from sim.runs.plan import Plan
 from sim.runs.run import Run

@@ -14,7 +14,7 @@ from ringipam.errors import RequestError
 from ringipam.model.address import Range
 from sim.__main__ import main
 from sim.checkers import Violation, all_checkers
-from sim.checkers.use import Use
+from sim.checkers.holders.use import Use
 from sim.faults import KINDS, Fault
 from sim.features.world import second_ring
 from sim.runs.profiles import EVENTS, NOT_WITH_FEATURES, event_for

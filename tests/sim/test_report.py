@@ -9,7 +9,7 @@ import pytest
 
 from ringipam.core.rng import Rng
 from sim.__main__ import main
-from sim.checkers.possession import NoAddressPossessedTwice, NoAddressPossessedTwiceAmongMany
+from sim.checkers.ownership.possession import NoAddressPossessedTwice, NoAddressPossessedTwiceAmongMany
 from sim.measure.exchange import exchange, ring_of, with_news
 from sim.measure.load import Load, Pace
 from sim.measure.predict import address_range, light_checkers, percentiles, predict

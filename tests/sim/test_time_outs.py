@@ -12,7 +12,7 @@ from ringipam.errors import RequestTimeoutError
 from sim.actors.strangers import NETWORK, SEARCH_MS
 from sim.checkers import Violation
 from sim.checkers.base import Checker
-from sim.checkers.truth import SETTLED_MS, NoSpaceIsTrue
+from sim.checkers.leases.truth import SETTLED_MS, NoSpaceIsTrue
 from sim.mutants import applied
 from sim.world.cluster import Request, World
 

@@ -14,7 +14,7 @@ from ringipam.model.lease import TICKET
 from sim.features.feature import Feature
 
 if TYPE_CHECKING:
-    from sim.checkers.use import EachAddressHasOneUser
+    from sim.checkers.holders.use import EachAddressHasOneUser
     from sim.faults.fault import Fault
     from sim.world.cluster import World
 

@@ -10,7 +10,7 @@ from ringipam.api.leases import Leased
 from ringipam.core.rng import Rng
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import Range, address_text
-from sim.checkers.use import OFFER, EachAddressHasOneUser, Use
+from sim.checkers.holders.use import OFFER, EachAddressHasOneUser, Use
 from sim.faults.situations import OVERLAPS
 from sim.features.feature import TIMEOUT_MS, Feature, in_turn
 from sim.features.machines.daemon import POOL, Servers

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from ringipam.api.request import Verb
     from ringipam.core.rng import Rng
     from ringipam.model.plan import Plan
-    from sim.checkers.use import EachAddressHasOneUser
+    from sim.checkers.holders.use import EachAddressHasOneUser
     from sim.world.cluster import World
     from sim.world.host import Host
 

@@ -12,7 +12,7 @@ from sim.features.feature import Feature
 
 if TYPE_CHECKING:
     from ringipam.api.request import Verb
-    from sim.checkers.use import EachAddressHasOneUser
+    from sim.checkers.holders.use import EachAddressHasOneUser
     from sim.world.cluster import Request, World
 
 CHANCE = 125

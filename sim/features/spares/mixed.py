@@ -9,7 +9,7 @@ from ringipam.api.cluster import Leave
 from ringipam.features.spares import rules
 from ringipam.model.address import Range
 from ringipam.model.lease import SPARE, spare_id
-from sim.checkers.use import EachAddressHasOneUser, Use
+from sim.checkers.holders.use import EachAddressHasOneUser, Use
 from sim.features.feature import LEASE_MS, Feature
 from sim.features.spares.daemon import Interfaces
 

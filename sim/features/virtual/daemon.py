@@ -25,7 +25,7 @@ from ringipam.features.virtual.voters import LOST_MS
 from ringipam.model.address import address_text
 from ringipam.model.plan import GROUP_PREFIX, Group, Plan
 from sim.checkers import Checker, Violation
-from sim.checkers.records import OneRecordAStep
+from sim.checkers.core.records import OneRecordAStep
 from sim.world.cluster import Request, World
 from sim.world.disk import CALM_DELAY_MS
 

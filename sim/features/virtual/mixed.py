@@ -14,7 +14,7 @@ from ringipam.features.virtual.requests import Drain, GroupsToKeep, KeepGroups, 
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import MODE, group_id
 from ringipam.model.plan import AVAILABLE, Group, Plan
-from sim.checkers.use import EachAddressHasOneUser, Use
+from sim.checkers.holders.use import EachAddressHasOneUser, Use
 from sim.faults.situations import MODE_AVAILABLE
 from sim.features.feature import LEASE_MS, Feature
 from sim.features.virtual.daemon import Kernels

@@ -127,7 +127,7 @@ def test_fragments_that_come_due_together_do_not_all_go() -> None:
 
 
 def test_the_last_free_addresses_stay_however_scattered_they_are() -> None:
-    """Each of them may cost the ring two tokens, which the simulator allows for (sim/checkers/size.py)."""
+    """Each of them may cost the ring two tokens, which the simulator allows for (sim/checkers/ring/size.py)."""
     solo = solo_scattered(RESERVE + 3, 1)
 
     assert len(given(solo, 2 * BORDER_FREE_ROUNDS)) == 3

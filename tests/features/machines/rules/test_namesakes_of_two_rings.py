@@ -13,7 +13,7 @@ from ringipam.errors import InUseError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
 from ringipam.model.lease import DESCRIPTION
 from sim.checkers.base import Violation
-from sim.checkers.use import EachAddressHasOneUser, Use
+from sim.checkers.holders.use import EachAddressHasOneUser, Use
 from sim.world.cluster import World
 
 

@@ -39,7 +39,7 @@ from ringipam.model.address import Cidr, Range, address_text
 from ringipam.model.lease import BLOCK, SPARE, STATIC, lasting_class, machine_of
 from sim.actors.workload import BRIDGE, PRINTER
 from sim.checkers.base import Checker, answers, frees, releases
-from sim.checkers.lasting import ends
+from sim.checkers.holders.lasting import ends
 from sim.world.cluster import owned_by
 
 if TYPE_CHECKING:

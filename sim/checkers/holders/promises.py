@@ -9,7 +9,7 @@ from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker, answers, restores
 
 if TYPE_CHECKING:
-    from sim.checkers.use import EachAddressHasOneUser
+    from sim.checkers.holders.use import EachAddressHasOneUser
     from sim.world.cluster import Request, World
     from sim.world.host import Host
 

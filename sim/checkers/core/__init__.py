@@ -1,0 +1,1 @@
+"""The checkers of records, restarts and queues."""

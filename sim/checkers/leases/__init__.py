@@ -1,0 +1,1 @@
+"""The checkers of requests and their answers."""

@@ -1,0 +1,1 @@
+"""The checkers of the election, and of the spread of the ring."""

@@ -1,0 +1,1 @@
+"""The checkers of leaving, removals and new ranges."""

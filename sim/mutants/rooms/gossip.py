@@ -1,0 +1,33 @@
+"""Mutants of `core/gossip`: rumours and the detection of failures."""
+
+from __future__ import annotations
+
+from ringipam.core.gossip.membership import Membership
+from ringipam.core.gossip.rumours import Rumours
+from sim.mutants.mutant import Edit, Mutant, Shown
+
+MUTANTS = (
+    Mutant(
+        "the-dead-stay-dead",
+        "SWIM, refutation",
+        "A peer that hears that it is dead does not contradict.",
+        ("NoSpaceIsTrue", "ConvergesInTime", "Convergence"),
+        (Edit(Membership.merge, "if member.stamp > self.me.stamp:", "if False:"),),
+        shown=Shown(71, seconds=80),
+    ),
+    Mutant(
+        "rumours-never-cool",
+        "design, gossip",
+        "A rumour is kept for spreading although everybody has it.",
+        ("NothingGrowsWithoutBound",),
+        (
+            Edit(
+                Rumours._cool,
+                "if hot.offers >= OFFERS_MAX]",
+                "if hot.offers < 0]",
+            ),
+            Edit(Rumours.offers, "for number in list(self._hot):", "for number in ():"),
+        ),
+        shown=Shown(1),
+    ),
+)

@@ -1,0 +1,42 @@
+"""Mutants of `core/plan` and `model/plan.py`: pools and the address plan."""
+
+from __future__ import annotations
+
+from ringipam.core.plan.planner import Planner
+from ringipam.core.plan.pools import Pools
+from ringipam.model.plan import ForHosts
+from sim.mutants.mutant import Edit, caught_by_tests
+
+TESTED = (
+    caught_by_tests(
+        "design, shared documents",
+        "outdated-plans-are-applied",
+        "An operator overwrites a plan that was changed since they have seen it.",
+        Edit(Planner.apply, 'if verb.based_on not in ("", self._version()):', "if False:"),
+        Edit(Planner._store, 'if verb.based_on not in ("", self._version()):', "if False:"),
+    ),
+    caught_by_tests(
+        "S37",
+        "plan-overtakes-a-gateway",
+        "A group gets an address that a host is about to take as its gateway.",
+        Edit(Planner._finish, "self.gateways.check_no_new_gateway(address)", "pass"),
+    ),
+    caught_by_tests(
+        "pools",
+        "pools-are-open-to-all",
+        "A request that names no pool gets an address of one.",
+        Edit(Pools.unavailable, "pool.subnet.range.covers(subnet) and", "True and"),
+    ),
+    caught_by_tests(
+        "pools",
+        "issues-unmanaged-addresses",
+        "A host issues addresses of a pool that is managed by hand, or that the pool excludes.",
+        Edit(Pools.unavailable, "spans += pool.never_issued if open_ else", "spans += () if open_ else"),
+    ),
+    caught_by_tests(
+        "pools",
+        "ignores-tags",
+        "A host without the tag of a pool issues its addresses.",
+        Edit(ForHosts.admits, "return not self.hosts or", "return True or"),
+    ),
+)
