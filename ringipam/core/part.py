@@ -42,6 +42,7 @@ class Part:
         self.holders = state.holders
         self.gateways = state.gateways
         self.table = state.table
+        self.knows_documents = state.knows_documents
 
     def messages(self) -> Messages:
         """The messages that this part handles."""

@@ -85,3 +85,7 @@ class State:
         self.table = AddressTable(self, stored)
         self.passing = Passing(self.history, self.shared, self.holders)
         self.effects.is_passable = self.passing.is_passable
+
+    def knows_documents(self) -> bool:
+        """Whether this host has compared its documents since its start, or has nobody to compare with."""
+        return self.shared.compared or (self.possession.complete() and not self.members.others())

@@ -17,6 +17,7 @@ from functools import partial
 from hashlib import blake2b
 from itertools import chain
 
+from ringipam.core.learning import WAIT_MS, OnceLearned
 from ringipam.core.leases.surveys import Survey
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
@@ -45,6 +46,8 @@ class _Search:
 
     verb: CreateNetwork
     subnet: Cidr
+    patient_until_ms: int
+    """Until then, it waits for hosts that are still learning the ring."""
     tried: set[Cidr] = field(default_factory=set)
     pauses: int = 0
     warnings: list[str] = field(default_factory=list)
@@ -56,11 +59,12 @@ class Creating(Part):
         self._receipts, self._surveys, self._names = peer.receipts, peer.surveys, peer.state.address_names
         peer.receipts.kinds.add(POOL_PREFIX)
         self._networks = networks
+        self._create_once_learned = OnceLearned(peer.state, self._create)
         self._searches: dict[str, _Search] = {}
         self._waiting: Waiting[str] = Waiting(peer.state)
 
     def verbs(self) -> Verbs:
-        return {CreateNetwork: self._create}
+        return {CreateNetwork: self._create_once_learned}
 
     def _create(self, request: int, verb: CreateNetwork) -> None:
         check_may_change(self)
@@ -80,7 +84,7 @@ class Creating(Part):
             raise InUseError(f"there is a pool {verb.name}: choose another name, or see docs/networks.md for that pool")
         if len(self.pools.all.keys() - {verb.name}) >= POOLS_MAX:
             raise NoSpaceError(f"the address plan has {POOLS_MAX} pools and networks, which is the most")
-        search = self._searches[verb.name] = _Search(verb, self._choose(verb, set()))
+        search = self._searches[verb.name] = _Search(verb, self._choose(verb, set()), self.effects.now + WAIT_MS)
         self._waiting.add(request, verb.name)
         self._receipts.collect(POOL_PREFIX, (), partial(self._step, self._asked, search))
 
@@ -188,6 +192,9 @@ class Creating(Part):
             raise InUseError(f"{search.subnet} is not empty: {holder_text(lease)} on {lease.host} has {lease.address}")
         if found.leases:  # of the network itself, if another host was faster and its table is on the way
             self.timers.new(partial(self._step, self._write_pool, search)).after(AGAIN_MS)
+            return
+        if found.unsure and not search.warnings and self.effects.now < search.patient_until_ms:
+            self.timers.new(partial(self._step, self._collect, search)).after(AGAIN_MS)
             return
         self._check_answered(search, f"{names_text(found.unsure)} may have leases there" if found.unsure else "")
         self.shared.change(table_documents(search.verb.name, search.subnet))

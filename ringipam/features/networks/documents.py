@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from ringipam.core.learning import check_has_learned
 from ringipam.core.part import Part
 from ringipam.errors import FencedError, NotReadyError
 from ringipam.features.networks.requests import NetworkReport
@@ -30,5 +31,4 @@ def check_may_change(part: Part) -> None:
         raise FencedError(f"this host cannot change a network: {part.history.fenced}")
     if not part.possession.cluster:
         raise NotReadyError("there is no ring yet: `ringipam prime` forms it")
-    if not part.possession.complete() or part.history.on_hold:
-        raise NotReadyError("this host is still learning the ring from its members: see `ringipam status`")
+    check_has_learned(part)

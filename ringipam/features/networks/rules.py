@@ -9,6 +9,7 @@ from itertools import chain, combinations
 from msgspec.structs import replace
 
 from ringipam.core.durable import Stored
+from ringipam.core.learning import OnceLearned
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.plan.networks import CurrentNetworks
@@ -51,6 +52,7 @@ class NetworkTables(Part):
     def __init__(self, peer: Peer, networks: CurrentNetworks) -> None:
         super().__init__(peer.state)
         self._current, self._releases = networks, peer.releases
+        self._find_once_learned = OnceLearned(peer.state, self._find)
         self._subnets = self._all_subnets()
         self._removed: set[Cidr] = set()
         """The subnets of removed networks in which this host still has a gateway of CNI."""
@@ -68,7 +70,7 @@ class NetworkTables(Part):
     def verbs(self) -> Verbs:
         return {
             ShowNetworks: self._show,
-            FindNetwork: self._find,
+            FindNetwork: self._find_once_learned,
             DeleteNetwork: self._delete,
             FindFilter: self._filter,
         }
@@ -116,7 +118,8 @@ class NetworkTables(Part):
         check_may_change(self)
         known = self._networks.subnets
         if name not in known:
-            raise NotFoundError(f"there is no network {name}: see `ringipam network list`")
+            text = f"there is no network {name}: see `ringipam network list`"
+            raise NotFoundError(text, already_done=self.knows_documents())
         return report(self, name, known[name])
 
     def _find(self, request: int, verb: FindNetwork) -> None:

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from ringipam.core.learning import OnceLearned, check_has_learned
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.part import Part, Verbs
@@ -69,6 +70,7 @@ class TunnelSwitch(Part):
         super().__init__(peer.state)
         self._election, self._receipts, self._releases = peer.election, peer.receipts, peer.releases
         peer.receipts.kinds.add(KIND)
+        self._switch_once_learned = OnceLearned(peer.state, self._switch)
         self._attempt: _Attempt | None = None
         self._switching_on: Waiting[None] = Waiting(peer.state)
         self._switching_off: Waiting[None] = Waiting(peer.state)
@@ -76,7 +78,7 @@ class TunnelSwitch(Part):
         self.shared.on_news.append(lambda _: self._stand_aside())
 
     def verbs(self) -> Verbs:
-        return {SwitchTunnels: self._switch, TellTunnel: self._tell, ReleaseTunnelAddress: self._release}
+        return {SwitchTunnels: self._switch_once_learned, TellTunnel: self._tell, ReleaseTunnelAddress: self._release}
 
     def enter(self) -> None:
         founders = self._election.founders
@@ -130,8 +132,7 @@ class TunnelSwitch(Part):
             raise NotReadyError("there is no ring yet: `ringipam prime` forms it")
         if self.history.fenced:
             raise FencedError(f"this host cannot switch the tunnels: {self.history.fenced}")
-        if not self.possession.complete() or self.history.on_hold:
-            raise NotReadyError("this host is still learning the ring from its members: see `ringipam status`")
+        check_has_learned(self)
         if verb.state == "off":
             self._switch_off(request)
         elif why := against_tunnels(self.settings.routes, insecure=self.settings.insecure):

@@ -203,3 +203,18 @@ def test_a_name_that_would_not_work_in_dns_or_docker_is_refused(name: str) -> No
     with pytest.raises(RequestError):
         check_network_name(name)
     assert "name" in ask(world, "h1", Apply(read_plan(tomllib.loads(text)))).message
+
+
+@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("host", ["h1", "h3"])
+def test_a_network_can_be_created_at_once_after_a_start(seed: int, host: str) -> None:
+    """The host that starts does not trust its data yet, so it can neither change the plan nor answer a survey."""
+    world = ring(seed)
+    world.hosts["h3"].settings = replace(world.hosts["h3"].settings, always_waits=True, copies=2)
+    world.hosts["h2"].crash()
+    world.hosts["h3"].crash()
+    world.hosts["h3"].start()
+    world.loop.after(500, world.hosts["h2"].start)
+    world.run_for(600)
+
+    assert ask(world, host, CreateNetwork("red"))["changed"]
