@@ -249,6 +249,8 @@ class GroupDict(TypedDict):
     problems: dict[str, str]
     """Hosts that cannot have it now, or not all of it, and why."""
     description: str
+    moved_to: str
+    """The host that `ringipam move` has named; empty if none."""
 
 
 class VoterDict(TypedDict):
@@ -486,6 +488,8 @@ class ResolvedDict(TypedDict):
 
 class RevokedDict(TypedDict):
     id: str
+    changed: bool
+    """false if it was revoked before."""
 
 
 class RouteDict(TypedDict):
@@ -683,10 +687,16 @@ class PeerDict(TypedDict):
     """Version of the protocol on the link; null if none."""
     ignored: int
     """Its messages that this release does not know."""
+    release: str | None
+    """Such as `0.5.0`, `0.4` or `before 0.4`; null if it is not known."""
 
 
 class PeersDict(TypedDict):
     peers: list[PeerDict]
+    dialled: NotRequired[list[str]]
+    """The addresses from `launch` and `connect`, if any."""
+    forgotten: NotRequired[list[str]]
+    """The peers and addresses from `forget`, if any."""
     ipv6: NotRequired["PeersDict"]
     """Old: for programs of release 0.1."""
 

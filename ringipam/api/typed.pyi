@@ -182,11 +182,12 @@ class AsyncMethods:
         :param labels: Stored with the lease, for the caller's own use.
         :param timeout: Maximum wait in seconds."""
 
-    async def leased_names(self, set_: str = "", own: bool = False) -> results.LeasedNamesDict:
+    async def leased_names(self, set_: str = "", own: bool = False, name: str = "") -> results.LeasedNamesDict:
         """List the sets of names, and who holds their names on all hosts.
 
         :param set_: Only this set.
-        :param own: List and count only the leases of this host, and ask no other host."""
+        :param own: List and count only the leases of this host, and ask no other host.
+        :param name: List and count only this name."""
 
     async def leave(self, drop_leases: bool = False, timeout: float = 30.0) -> results.HeirsDict:
         """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
@@ -213,8 +214,10 @@ class AsyncMethods:
         :param mac: Another interface than the first one. It need not be known.
         :param timeout: Maximum wait in seconds."""
 
-    async def machines(self) -> results.MachinesDict:
-        """Return all machines, as in `ringipam machine list --json`."""
+    async def machines(self, machine: str = "") -> results.MachinesDict:
+        """Return all machines, as in `ringipam machine list --json`.
+
+        :param machine: Only this machine."""
 
     async def move(self, group: str, host: str = "") -> None:
         """Move a group to a host, where it stays as long as that can have it; "" lets it go where it belongs.
@@ -304,8 +307,10 @@ class AsyncMethods:
         :param force: Switch them on all the same. Hosts without a tunnel are then cut off.
         :param timeout: Maximum wait in seconds."""
 
-    async def tokens(self) -> results.SharedTokensDict:
-        """List the shared tokens, without their secrets."""
+    async def tokens(self, confirmed: bool = False) -> results.SharedTokensDict:
+        """List the shared tokens, without their secrets.
+
+        :param confirmed: Fail with `not_ready` unless all hosts know the same tokens."""
 
     async def tunnels(self) -> results.TunnelsDict:
         """Show the tunnels to the other hosts. Only a daemon answers this, not a node in this process."""
@@ -601,11 +606,12 @@ class BlockingMethods:
         :param labels: Stored with the lease, for the caller's own use.
         :param timeout: Maximum wait in seconds."""
 
-    def leased_names(self, set_: str = "", own: bool = False) -> results.LeasedNamesDict:
+    def leased_names(self, set_: str = "", own: bool = False, name: str = "") -> results.LeasedNamesDict:
         """List the sets of names, and who holds their names on all hosts.
 
         :param set_: Only this set.
-        :param own: List and count only the leases of this host, and ask no other host."""
+        :param own: List and count only the leases of this host, and ask no other host.
+        :param name: List and count only this name."""
 
     def leave(self, drop_leases: bool = False, timeout: float = 30.0) -> results.HeirsDict:
         """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
@@ -630,8 +636,10 @@ class BlockingMethods:
         :param mac: Another interface than the first one. It need not be known.
         :param timeout: Maximum wait in seconds."""
 
-    def machines(self) -> results.MachinesDict:
-        """Return all machines, as in `ringipam machine list --json`."""
+    def machines(self, machine: str = "") -> results.MachinesDict:
+        """Return all machines, as in `ringipam machine list --json`.
+
+        :param machine: Only this machine."""
 
     def move(self, group: str, host: str = "") -> None:
         """Move a group to a host, where it stays as long as that can have it; "" lets it go where it belongs.
@@ -721,8 +729,10 @@ class BlockingMethods:
         :param force: Switch them on all the same. Hosts without a tunnel are then cut off.
         :param timeout: Maximum wait in seconds."""
 
-    def tokens(self) -> results.SharedTokensDict:
-        """List the shared tokens, without their secrets."""
+    def tokens(self, confirmed: bool = False) -> results.SharedTokensDict:
+        """List the shared tokens, without their secrets.
+
+        :param confirmed: Fail with `not_ready` unless all hosts know the same tokens."""
 
     def tunnels(self) -> results.TunnelsDict:
         """Show the tunnels to the other hosts. Only a daemon answers this, not a node in this process."""

@@ -121,10 +121,13 @@ class PeerReport(NameReport):
     linked: bool
     protocol: Annotated[int | None, about("Version of the protocol on the link; null if none.")]
     ignored: Annotated[int, about("Its messages that this release does not know.")]
+    release: Annotated[str | None, about("Such as `0.5.0`, `0.4` or `before 0.4`; null if it is not known.")] = None
 
 
 class PeersReport(Report):
     peers: list[PeerReport]
+    dialled: Annotated[list[str], about("The addresses from `launch` and `connect`, if any.")] | UnsetType = UNSET
+    forgotten: Annotated[list[str], about("The peers and addresses from `forget`, if any.")] | UnsetType = UNSET
 
 
 @served("GET /v1/peers", "peers", "read", method=False)

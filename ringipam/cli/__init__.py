@@ -12,11 +12,11 @@ from importlib import import_module
 from io import TextIOWrapper
 from typing import NoReturn
 
-from ringipam.errors import DaemonUnreachableError, RingIpamError
+from ringipam.errors import DaemonUnreachableError, NotReadyError, RingIpamError, StoreError
 from ringipam.features import FEATURES
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import Parser, subcommands
-from ringipam.terminal.output import shows_everything, warn
+from ringipam.terminal.output import print_change, print_error, shows_everything, warn
 
 OK, REFUSED, WRONG_USAGE, UNREACHABLE = 0, 1, 2, 3
 
@@ -61,7 +61,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except DaemonUnreachableError as error:
         return _fail(error, UNREACHABLE)
     except RingIpamError as error:
-        return _fail(error, REFUSED)
+        return _if_needed(options, error) if getattr(options, "if_needed", False) else _fail(error, REFUSED)
     except OSError as error:
         if error.errno not in (errno.EPIPE, errno.ENOSPC, errno.EDQUOT):
             raise
@@ -71,15 +71,26 @@ def main(argv: Sequence[str] | None = None) -> int:
         if error.errno == errno.EPIPE and not acts:
             return OK
         doubt = "; the command may not have finished" if acts else ""
-        warn(f"cannot write {error.filename or 'the output'}: {error.strerror}{doubt}")
-        return REFUSED
+        return _fail(StoreError(f"cannot write {error.filename or 'the output'}: {error.strerror}{doubt}"), REFUSED)
     except KeyboardInterrupt:
         return 130
 
 
 def _fail(error: RingIpamError, status: int) -> int:
-    warn(" ".join(error.message.split()))
+    print_error(error)
     return status
+
+
+def _if_needed(options: argparse.Namespace, error: RingIpamError) -> int:
+    """Turn an error into a success if it says that the command's work is done already."""
+    is_done = error.details.get("already_done")
+    if is_done:
+        warn(f"already done: {error.message.partition(': see ')[0]}")
+        print_change(options, {}, False)
+        return OK
+    if is_done is False:
+        error = NotReadyError(f"{error.message}. But this host is still catching up with the others: try again")
+    return _fail(error, REFUSED)
 
 
 def build_parser(command: Sequence[str] = ()) -> Parser:

@@ -22,6 +22,7 @@ from ringipam.terminal.arguments import (
 )
 from ringipam.terminal.output import (
     print_answer,
+    print_change,
     print_json,
     print_table,
 )
@@ -31,10 +32,11 @@ def add_commands(commands: Commands) -> None:
     default = default_data_dir()
     data = argument("--data-dir", "DIR", f"its data ({default})", type=Path, default=default)
     file = argument("file", "FILE", "must not exist yet", type=Path)
-    add_command(commands, "backup", "copy the database into FILE, also while the daemon runs", _backup, file, data)
+    about = "copy the database into FILE, also while the daemon runs"
+    add_command(commands, "backup", about, _backup, file, data, JSON)
     add_command(commands, "check", "check the data of a stopped daemon, and list all faults", _check, data, JSON)
     about = "copy the data of a stopped daemon, then repair it if no data is lost by that"
-    add_command(commands, "repair", about, _repair, flag("--yes", "do not ask"), data)
+    add_command(commands, "repair", about, _repair, flag("--yes", "do not ask"), data, JSON)
     add_command(
         commands,
         "history",
@@ -51,6 +53,7 @@ def _backup(options: Namespace) -> None:
 
     progress.waits_for(f"the database to be copied to {options.file}")
     back_up(options.data_dir, options.file)
+    print_change(options, {"file": str(options.file)}, True)
 
 
 def _check(options: Namespace) -> int:
@@ -66,18 +69,22 @@ def _check(options: Namespace) -> int:
 def _repair(options: Namespace) -> int:
     from ringipam.node.store.repair import repair
 
+    screen = sys.stderr if options.json else sys.stdout
+    repairs: list[str] = []
+
     def ask(what: str) -> bool:
-        if options.yes:
-            print(what)
-            return True
-        print(f"{what}? [y/N] ", end="", flush=True)
-        answer = sys.stdin.readline()
+        print(what if options.yes else f"{what}? [y/N] ", end="\n" if options.yes else "", file=screen, flush=True)
+        answer = "yes\n" if options.yes else sys.stdin.readline()
         if not answer.endswith("\n"):
-            print()
-        return answer.strip().lower() in ("y", "yes")
+            print(file=screen)
+        if is_wanted := answer.strip().lower() in ("y", "yes"):
+            repairs.append(what)
+        return is_wanted
 
     progress.waits_for(f"the check and repair of {options.data_dir}")
-    return 0 if repair(options.data_dir, datetime.now(UTC), ask, print) else 1
+    is_sound = repair(options.data_dir, datetime.now(UTC), ask, lambda text: print(text, file=screen))
+    print_change(options, {"sound": is_sound, "repairs": repairs}, bool(repairs))
+    return 0 if is_sound else 1
 
 
 def _history(options: Namespace) -> None:

@@ -18,7 +18,7 @@ from ringipam.terminal.arguments import (
     flag,
 )
 from ringipam.terminal.output import (
-    print_answer,
+    print_change,
     warn,
 )
 from ringipam.terminal.unit import unit_problem, unit_text
@@ -104,14 +104,12 @@ def _install(options: Namespace) -> None:
     settings = {"socket": str(socket), "cni_dir": str(options.cni_dir), "mtu": network and network.mtu}
     copied = {"plugins": [str(file.path) for file in planned.plugins]} if options.plugins_from else {}
     wrote = "would write" if options.dry_run else "wrote"
-    print_answer(
+    touched = [file for file in (*planned.plugins, *files.values()) if file]
+    print_change(
         options,
         {"dry_run": options.dry_run, **shown, **copied, **settings, "warnings": found},
-        *(
-            f"{file.path} is up to date" if file.done == "same" else f"{wrote} {file.path}"
-            for file in (*planned.plugins, *files.values())
-            if file
-        ),
+        not options.dry_run and any(file.done != "same" for file in touched),
+        *(f"{file.path} is up to date" if file.done == "same" else f"{wrote} {file.path}" for file in touched),
         *([f"containers get an MTU of {network.mtu}"] if network and network.mtu != MTU else []),
     )
     for text in () if options.json else found:
@@ -124,7 +122,8 @@ def _uninstall(options: Namespace) -> None:
     removed, kept = uninstall(options.bin_dir.absolute(), options.conf_dir.absolute())
     lines = [*(f"removed {path}" for path in removed), *(f"kept: {path}" for path in kept)]
     found = {"removed": list(map(str, removed)), "kept": list(map(str, kept))}
-    print_answer(options, found, *(lines or ["nothing to remove: the CNI plugin is not in these directories"]))
+    lines = lines or ["nothing to remove: the CNI plugin is not in these directories"]
+    print_change(options, found, bool(removed), *lines)
 
 
 def _unit(options: Namespace) -> None:

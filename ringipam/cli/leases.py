@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 
 from ringipam.api.overview import GROUPED
 from ringipam.cli.holders import address_as_id, as_address, name_as_id, short_id, who_has
-from ringipam.cli.names import leased_names, names_in_dns
+from ringipam.cli.names import lease_of_name, leased_names, names_in_dns
 from ringipam.errors import ForbiddenError, NotFoundError, RequestError, RingIpamError
 from ringipam.model.address import address_text, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, check_age
@@ -40,6 +40,7 @@ from ringipam.model.text import read_argument
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
+    IF_NEEDED,
     TIMEOUT,
     YES,
     Commands,
@@ -50,13 +51,16 @@ from ringipam.terminal.arguments import (
     confirm,
     flag,
     free_text,
+    watching_leases,
 )
 from ringipam.terminal.output import (
     labels_text,
     print_answer,
+    print_change,
     print_csv,
     print_json,
     print_table,
+    wants_json_errors,
     warn,
     write_xlsx,
 )
@@ -110,9 +114,13 @@ def add_commands(commands: Commands) -> None:
     )
     about = "claim exactly this address for ID"
     add_command(commands, "claim", about, _claim, *holder, interface, *notes, TIMEOUT, *DAEMON)
-    add_command(commands, "lookup", "print the addresses that ID has", _lookup, *holder, *DAEMON)
+    add_command(
+        commands, "lookup", "print the addresses that ID has, or that of a leased name", _lookup, *holder, *DAEMON
+    )
     address = argument("address", "ADDRESS", "only this one", nargs="?")
-    add_command(commands, "release", "release the addresses of ID, or one of them", _release, *holder, address, *DAEMON)
+    number = argument("--lease", "NUMBER", "only this lease, so that a repetition ends no later one", type=_number)
+    about = "release the addresses of ID, or one of them"
+    add_command(commands, "release", about, _release, *holder, address, number, IF_NEEDED, *DAEMON)
     add_command(
         commands,
         "reconcile",
@@ -181,16 +189,17 @@ def _allocate(options: Namespace) -> None:
         warn("only the last --pool counts: for an address of each pool, repeat the command")
     if options.subnet[1:] and (pool or options.block is not None):
         options.wrong_usage("--pool and --block cannot be combined with several --subnet")
+    labels, daemon = _labels(options), client(options)
+    has_changed = watching_leases(options, daemon, holder)
     if options.subnet[1:]:
-        leases = with_helpers(client(options).allocate_all(holder, options.subnet, options.timeout, _labels(options)))
-        print_answer(options, _as_json(leases), *(lease.interface for lease in leases))
+        leases = with_helpers(daemon.allocate_all(holder, options.subnet, options.timeout, labels))
+        print_change(options, _as_json(leases), has_changed(), *(lease.interface for lease in leases))
     else:
         subnet = next(iter(options.subnet), None)
-        labels, daemon = _labels(options), client(options)
         leases = with_helpers(
             [daemon.allocate(holder, subnet, options.timeout, labels, pool=pool, block=options.block)]
         )
-        print_answer(options, leases[0].as_json(), leases[0].interface)
+        print_change(options, leases[0].as_json(), has_changed(), leases[0].interface)
     _tell_unlabelled(options, leases)
 
 
@@ -205,10 +214,10 @@ def _tell_unlabelled(options: Namespace, leases: Iterable[Lease]) -> None:
 
 
 def _claim(options: Namespace) -> None:
-    [lease] = with_helpers(
-        [client(options).claim(_holder(options), options.interface, options.timeout, _labels(options))]
-    )
-    print_answer(options, lease.as_json(), lease.interface)
+    daemon, holder = client(options), _holder(options)
+    has_changed = watching_leases(options, daemon, holder)
+    [lease] = with_helpers([daemon.claim(holder, options.interface, options.timeout, _labels(options))])
+    print_change(options, lease.as_json(), has_changed(), lease.interface)
     _tell_unlabelled(options, [lease])
     if answer := lease.foreign:
         warn(f"{lease.address} is in use already: {answer}")
@@ -220,14 +229,25 @@ def _claim(options: Namespace) -> None:
 def _lookup(options: Namespace) -> int:
     holder = _holder(options)
     leases = with_helpers(client(options).lookup(holder))
+    if not leases and options.id is not None:
+        leases = lease_of_name(options, holder)
     print_answer(options, _as_json(leases), *(lease.interface for lease in leases))
     for lease in (one for one in leases if one.is_outrun or one.also_on):
         warn(f"another host may use {lease.address} too: see `ringipam status`")
-    if not leases and (address := as_address(holder)):
-        warn(f"{holder} is an address, not an id: `ringipam why {address}` shows who has it")
-    elif not leases and (elsewhere := _elsewhere(options, holder)):
-        warn(elsewhere)
-    return 0 if leases else 1
+    if leases:
+        return 0
+    if address := as_address(holder):
+        raise NotFoundError(f"{holder} is an address, not an id: `ringipam why {address}` shows who has it")
+    if (elsewhere := _elsewhere(options, holder)) or wants_json_errors():
+        raise NotFoundError(elsewhere or f"no addresses for {holder}")
+    return 1
+
+
+def _number(text: str) -> str:
+    """An empty number, as from a variable that is not set, would release any lease of the holder."""
+    if not re.fullmatch(r"\S{1,64}", text.strip()) or text.strip() in ("null", "None"):
+        raise argparse.ArgumentTypeError(f"not the number of a lease, which --json shows as `lease`: {text[:80]!r}")
+    return text.strip()
 
 
 def _check_one_gateway(leases: Sequence[Lease]) -> None:
@@ -246,24 +266,29 @@ def _release(options: Namespace) -> None:
         except RequestError as error:
             options.wrong_usage(error.message)
     holder = _holder(options)
-    if options.address is None and is_gateway_id(holder):
+    if options.address is None and options.lease is None and is_gateway_id(holder):
         _check_one_gateway(with_helpers(client(options).lookup(holder)))
     try:
-        released = with_helpers(client(options).release(holder, options.address))
+        released = with_helpers(client(options).release(holder, options.address, options.lease))
     except NotFoundError as error:
-        raise NotFoundError(_not_released(options, holder, error.message)) from None
-    print_answer(options, _as_json(released))
-    if options.address is None and released[0].class_ not in LASTING:
+        raise _not_released(options, holder, error) from None
+    print_change(options, _as_json(released), True)
+    if options.address is None and options.lease is None and released[0].class_ not in LASTING:
         _warn_of_devices(options, released[0])
 
 
-def _not_released(options: Namespace, holder: str, refusal: str) -> str:
-    """Say what the user may have meant by a release that has found no lease."""
-    if hint := address_as_id(options, holder) or _elsewhere(options, holder) or short_id(options, holder):
-        return hint
-    if options.address is not None:
-        return ": ".join(filter(None, (refusal, who_has(options, options.address))))
-    return name_as_id(options, holder) or refusal
+def _not_released(options: Namespace, holder: str, refusal: NotFoundError) -> NotFoundError:
+    """Say what the user may have meant by a release that has found no lease. Such a mistake is not "already done"."""
+
+    def is_meant(lease: Lease) -> bool:
+        is_address = options.address in (None, str(lease.address)) or not options.if_needed
+        return is_address and options.lease in (None, lease.lease)
+
+    hint = address_as_id(options, holder) or _elsewhere(options, holder, is_meant) or short_id(options, holder)
+    if hint := hint or (name_as_id(options, holder) if options.address is None else ""):
+        return NotFoundError(hint)
+    holds = who_has(options, options.address) if options.address and not options.if_needed else ""
+    return NotFoundError(": ".join(filter(None, (refusal.message, holds))), **refusal.details)
 
 
 def _warn_of_devices(options: Namespace, released: Lease) -> None:
@@ -285,7 +310,8 @@ def _reconcile(options: Namespace) -> None:
     older_than_s = options.older_than + int(time.monotonic() - began_s)  # the lists age during a question or in a pipe
     found = with_helpers(client(options).reconcile(live, older_than_s, dict(options.label), options.dry_run))
     released = "would release" if options.dry_run else "released"
-    print_answer(options, _as_json(found), *(f"{released} {lease.interface} of {lease.id}" for lease in found))
+    lines = (f"{released} {lease.interface} of {lease.id}" for lease in found)
+    print_change(options, _as_json(found), bool(found) and not options.dry_run, *lines)
 
 
 def _read_ids(name: str) -> list[str]:
@@ -395,7 +421,7 @@ def _shown_id(holder: str) -> str:
     return holder[:SHORT_ID_LENGTH] if sys.stdout.isatty() and CONTAINER_ID.fullmatch(holder) else holder
 
 
-def _elsewhere(options: Namespace, holder: str) -> str:
+def _elsewhere(options: Namespace, holder: str, is_meant: Callable[[Lease], bool] = bool) -> str:
     """Where else a holder has addresses, for the error of a command on the wrong host; "" if nowhere."""
     from ringipam.api.leases import Leases
 
@@ -403,7 +429,8 @@ def _elsewhere(options: Namespace, holder: str) -> str:
         return ""
     daemon = client(options)
     # An id that is just the address can be that of another container, which must keep its lease.
-    found = [lease for lease in daemon.perform(Leases, id=holder, cluster=True).leases if not is_nameless(lease)]
+    listed = daemon.perform(Leases, id=holder, cluster=True).leases
+    found = [lease for lease in listed if not is_nameless(lease) and is_meant(lease)]
     # The replica of a former peer of this host also has leases that have ended here.
     here = ""
     with suppress(ForbiddenError):  # a tenant is not told which host it asks

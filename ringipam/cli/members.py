@@ -17,7 +17,7 @@ from ringipam.model.preference import by_preference
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
-    SOCKET,
+    IF_NEEDED,
     TIMEOUT,
     YES,
     Commands,
@@ -27,12 +27,15 @@ from ringipam.terminal.arguments import (
     checked,
     client,
     confirm,
+    end_for_usage,
     flag,
     require_yes,
+    watching,
 )
 from ringipam.terminal.output import (
     count_text,
     print_answer,
+    print_change,
     print_json,
     print_table,
     size_text,
@@ -43,20 +46,23 @@ if TYPE_CHECKING:
     from ringipam import Client
     from ringipam.results import RejoinDict, RemovalDict, TargetDict
 
+GONE = "left", "removed"
 LOST_TOGETHER = "users, machines and devices that only these hosts knew lose their addresses: `claim` them again"
 
 
 def add_commands(commands: Commands) -> None:
     about = "connect to another host, and again whenever it is lost"
-    add_command(commands, "connect", about, _connect, argument("peer", "PEER", "HOST or HOST:PORT"), *SOCKET)
+    add_command(commands, "connect", about, _connect, argument("peer", "PEER", "HOST or HOST:PORT"), *DAEMON)
     about = "stop connecting to another host, which stays a member"
-    add_command(commands, "forget", about, _forget, argument("peer", "PEER", "its name or its HOST:PORT"), *SOCKET)
-    add_command(commands, "prime", "form the ring now if there is none, and wait for it", _prime, TIMEOUT, *SOCKET)
+    peer = argument("peer", "PEER", "its name or its HOST:PORT")
+    add_command(commands, "forget", about, _forget, peer, IF_NEEDED, *DAEMON)
+    add_command(commands, "prime", "form the ring now if there is none, and wait for it", _prime, TIMEOUT, *DAEMON)
 
     drop = flag("--drop-leases", "release all leases, as their containers are gone")
     about = f"maximum wait in seconds ({TIMEOUT_S:.0f}); with it, wait also for hosts that are silent for a minute"
     waiting = (YES, argument("--timeout", "S", about, type=checked(check_timeout, float)), *DAEMON)
-    add_command(commands, "leave", "give this host's ranges to the others and leave the ring", _leave, drop, *waiting)
+    about = "give this host's ranges to the others and leave the ring"
+    add_command(commands, "leave", about, _leave, drop, IF_NEEDED, *waiting)
     add_command(
         commands,
         "remove-peer",
@@ -75,20 +81,34 @@ def add_commands(commands: Commands) -> None:
 
     actions = add_group(commands, "range", "list and change the cluster's address ranges", "add|list")
     about = "add a range to the cluster; every host must agree"
-    add_command(actions, "add", about, _add_range, argument("range", "CIDR", type=checked(parse_range)), *waiting)
+    new = argument("range", "CIDR", type=checked(parse_range))
+    add_command(actions, "add", about, _add_range, new, IF_NEEDED, *waiting)
     add_command(actions, "list", "list the ranges, and how many addresses are free", _list_ranges, *DAEMON)
 
 
 def _connect(options: Namespace) -> None:
-    client(options).connect(options.peer)
+    daemon = client(options)
+    has_changed = watching(options, lambda: daemon.peers().get("dialled"))
+    daemon.connect(options.peer)
+    print_change(options, {}, has_changed())
 
 
 def _forget(options: Namespace) -> None:
-    client(options).forget(options.peer)
+    def known() -> object:
+        found = daemon.peers()
+        return found.get("forgotten"), [one["uid"] for one in found["peers"] if one["state"] in GONE]
+
+    daemon = client(options)
+    has_changed = watching(options, known)
+    daemon.forget(options.peer)
+    print_change(options, {}, has_changed())
 
 
 def _prime(options: Namespace) -> None:
-    client(options).prime(options.timeout)
+    daemon = client(options)
+    has_changed = watching(options, lambda: daemon.status()["cluster"])
+    daemon.prime(options.timeout)
+    print_change(options, {}, has_changed())
 
 
 def _timeout(options: Namespace, daemon: Client, targets: Sequence[str] = ()) -> float:
@@ -102,11 +122,12 @@ def _leave(options: Namespace) -> None:
     dropped = ", and drop all leases" if options.drop_leases else ""
     require_yes(options, f"leave the ring for good{dropped}")
     daemon = client(options)
-    timeout = _timeout(options, daemon)
+    has_left = options.if_needed and daemon.status()["state"] == "left"  # then the others are silent, rightly
+    timeout = TIMEOUT_S if has_left else _timeout(options, daemon)
     confirm(options, f"leave the ring for good{dropped}")
     heirs = daemon.leave(options.drop_leases, timeout)
     if options.json:
-        print_json(heirs)
+        print_change(options, heirs, True)
         return
     if heirs["heirs"]:
         print_table(("HEIR", "ADDRESSES"), [(heir, size_text(size)) for heir, size in heirs["heirs"].items()])
@@ -115,8 +136,7 @@ def _leave(options: Namespace) -> None:
 
 def _name_dead(options: Namespace) -> None:
     if options.peers or options.off or options.force:
-        warn("--dead only prints a command: give it no names, --off or --force")
-        raise SystemExit(2)
+        end_for_usage("--dead only prints a command: give it no names, --off or --force")
     peers, command, notes = dead_peers(client(options))
     for note in notes:
         print(note, file=sys.stderr)
@@ -130,8 +150,7 @@ def _remove_or_name(options: Namespace) -> None:
     elif options.peers:
         _remove(options)
     else:
-        warn("name the hosts to remove; `ringipam remove-peer --dead` lists those that are silent")
-        raise SystemExit(2)
+        end_for_usage("name the hosts to remove; `ringipam remove-peer --dead` lists those that are silent")
 
 
 def _remove(options: Namespace) -> None:
@@ -147,7 +166,7 @@ def _remove(options: Namespace) -> None:
     claimed = warn_of_claims(daemon, plan["would_remove"])
     if options.dry_run:
         warn_if_cut_off(daemon)
-        print_answer(options, plan, _planned(plan))
+        print_change(options, plan, False, _planned(plan))
         return
     timeout = (options.timeout or TIMEOUT_S) if options.force else _timeout(options, daemon, plan["would_remove"])
     if sys.stdin.isatty() and not options.yes:
@@ -161,10 +180,11 @@ def _remove(options: Namespace) -> None:
     if options.force:
         question += " If not, or if a host that does not answer got space from there, addresses will be used twice."
     confirm(options, f"{question} Continue")
+    members = {f"{one['name']}.{one['uid']}" for one in daemon.peers()["peers"] if one["state"] not in GONE}
     done = daemon.remove_peers(*options.peers, off=off, force=options.force, timeout=timeout)
     advise_claims(daemon, claimed)
     if options.json:
-        print_json(done)
+        print_change(options, done, bool(done["taken"] or members & {*done["removed"]}))
         return
     print(f"removed {', '.join(done['removed'])}: {size_text(done['taken'])} addresses taken over")
     if done["removed"][1:]:
@@ -204,12 +224,12 @@ def _rejoin(options: Namespace) -> None:
     if not options.json:
         _show_rejoin_plan(plan)
     if options.dry_run:
-        print_answer(options, plan)
+        print_change(options, plan, False)
         return
     confirm(options, f"give up {plan['from']} for good")
     done = daemon.rejoin(drop_leases=options.drop_leases)
     following = f"; next, here, once {done['once']}: {done['next']}" if done["next"] else ""
-    print_answer(options, done, f"now {done['to']}{following}")
+    print_change(options, done, True, f"now {done['to']}{following}")
 
 
 def _show_rejoin_plan(plan: RejoinDict) -> None:
@@ -237,7 +257,7 @@ def _add_range(options: Namespace) -> None:
     confirm(options, question)
     done = daemon.add_range(options.range, timeout)
     shown = {**done, "becomes_default": bool(note), "notes": [note] if note else []}
-    print_answer(options, shown, f"this cluster manages {', '.join(done['ranges'])}")
+    print_change(options, shown, True, f"this cluster manages {', '.join(done['ranges'])}")
 
 
 def _new_default(new: Cidr, ranges: list[Cidr], pools: set[Cidr]) -> str:

@@ -9,6 +9,7 @@ from typing import Any
 from ringipam.errors import RingIpamError
 from ringipam.features import FEATURES
 from ringipam.model.address import parse_listed
+from ringipam.model.lease import Lease, with_helpers
 from ringipam.model.networks import Networks
 from ringipam.terminal.arguments import client
 
@@ -31,6 +32,14 @@ def leased_names(options: Namespace, *, own: bool) -> dict[str, str]:
         if "names" in FEATURES:
             return {one["lease"]["address"]: one["name"] for one in client(options).leased_names(own=own)["names"]}
     return {}
+
+
+def lease_of_name(options: Namespace, name: str) -> list[Lease]:
+    """The lease that has a name from a pattern, on any host. There are several if its address is in doubt."""
+    with suppress(RingIpamError):  # an earlier release does not know the request, and a tenant may not ask
+        found = client(options).leased_names(name=name)["names"] if "names" in FEATURES else []
+        return with_helpers(Lease.from_json(one["lease"]) for one in found)
+    return []
 
 
 def patterns_of_pools(options: Namespace) -> dict[str, list[str]]:

@@ -32,6 +32,7 @@ from ringipam.terminal.arguments import (
 )
 from ringipam.terminal.output import (
     count_text,
+    print_change,
     print_json,
     print_table,
     size_text,
@@ -92,7 +93,7 @@ def _apply(options: Namespace) -> None:
     for warning in warnings_of_holders(planned["changes"], daemon):
         warn(f"warning: {warning}")
     if options.json:
-        print_json(planned)
+        print_change(options, planned, bool(planned["changes"]) and not options.dry_run)
     elif not planned["changes"]:
         print("no changes")
 
@@ -106,7 +107,7 @@ def _placing_errors(text: str, file: str) -> Iterator[None]:
         if not isinstance(keys := error.details.get("keys"), list) or not keys:
             raise
         name = "standard input" if file == "-" else file
-        raise RequestError(f"{place_in_toml(text, name, keys)}: {error.message}") from None
+        raise RequestError(f"{place_in_toml(text, name, keys)}: {error.message}", **error.details) from None
 
 
 def _merged(current: dict[str, Any], plan: dict[str, Any]) -> dict[str, Any]:

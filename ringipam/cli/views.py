@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import re
 from argparse import Namespace
 from collections.abc import Mapping
 from typing import Any
 
-from ringipam.cli.names import group_with, names_in_dns, planned_networks, tenants_of_pools
+from ringipam.cli.names import group_with, lease_of_name, names_in_dns, planned_networks, tenants_of_pools
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_address, parse_cidr, parse_listed, parse_span
 from ringipam.model.lease import Lease, holder_text, pod_of
@@ -15,6 +16,7 @@ from ringipam.model.preference import passed_over
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
+    IF_NEEDED,
     YES,
     Commands,
     add_command,
@@ -29,7 +31,7 @@ from ringipam.terminal.output import (
     count_text,
     labels_text,
     of_both_families,
-    print_answer,
+    print_change,
     print_fields,
     print_json,
     print_rows,
@@ -40,6 +42,8 @@ from ringipam.terminal.output import (
 View = dict[str, Any]
 """The daemon's JSON (docs/http.md)."""
 
+NAME = re.compile("[a-zA-Z0-9-]{1,63}")
+"""The form of a leased name, which no address has."""
 NEXT_STEP = {
     "no_space": "release what is not needed (`ringipam list --cluster`), bring back hosts that cannot be reached, or"
     " give the cluster one more range (`ringipam range add`); if pools cover the default subnet, name a pool instead",
@@ -57,7 +61,7 @@ def add_commands(commands: Commands) -> None:
     add_command(commands, "ring", "show which host owns which addresses", view("ring", _ring, "family"), *DAEMON, old)
     add_command(commands, "peers", "show the other hosts", view("peers", _peers, "family"), *DAEMON, old)
     about = "show who has an address, who had it, and which host may issue it"
-    address = argument("address", "ADDRESS", type=checked(parse_listed))
+    address = argument("address", "ADDRESS", "an address, or a leased name", type=checked(_address_or_name))
     add_command(commands, "why", about, _why, address, *DAEMON)
     about = "show addresses that more than one host may use"
     conflicts = add_command(commands, "conflicts", about, view("conflicts", _conflicts, "family"), *DAEMON, old)
@@ -69,6 +73,7 @@ def add_commands(commands: Commands) -> None:
         argument("first", "ADDRESS|CIDR", "the addresses, or the first of them"),
         argument("last", "LAST", "the last of them", nargs="?"),
         flag("--take", "make this host the owner of those that it leases"),
+        IF_NEEDED,
         YES,
         # Without a default of their own, these options keep the values given before `resolve`.
         argument("--socket", "PATH", "where the daemon listens", default=argparse.SUPPRESS),
@@ -94,7 +99,7 @@ def _resolve(options: Namespace) -> None:
     text = f"no longer in doubt: {addresses}"
     if waits_for := " and ".join(done.get("waits_for", ())):
         text = f"{addresses} stays in doubt until {waits_for} was heard again: see `ringipam conflicts`"
-    print_answer(options, done, text)
+    print_change(options, done, True, text)
 
 
 def _other_user(conflicts: Mapping[str, Any], address: str) -> str:
@@ -137,7 +142,16 @@ def _default_text(subnets: str) -> str:
     return text
 
 
+def _address_or_name(text: str) -> None:
+    if not NAME.fullmatch(text.strip()):
+        parse_listed(text)
+
+
 def _why(options: Namespace) -> None:
+    if NAME.fullmatch(options.address.strip()):
+        if not (named := lease_of_name(options, options.address)):
+            options.wrong_usage(f"{options.address!r} is not an address, and not a name that is leased")
+        options.address = str(named[0].address)
     found = client(options).why(options.address)
     in_dns = names_in_dns(options, options.address).get(found["address"], [])
     names = list(dict.fromkeys(filter(None, (found.get("name"), *in_dns))))
@@ -208,7 +222,7 @@ def _ring(ring: View) -> None:
 
 def _peers(peers: View) -> None:
     print_rows(
-        ("NAME", "UID", "ADDRESS", "STATE", "OWNED", "FREE", "LAST SEEN"),
+        ("NAME", "UID", "ADDRESS", "STATE", "OWNED", "FREE", "LAST SEEN", "RELEASE"),
         [
             (
                 peer["name"],
@@ -218,6 +232,7 @@ def _peers(peers: View) -> None:
                 _by_range(peer, "owned"),
                 _by_range(peer, "free"),
                 "never" if peer["last_seen_s"] is None else f"{age_text(peer['last_seen_s'])} ago",
+                peer.get("release") or "not known",
             )
             for peer in peers["peers"]
         ],

@@ -32,6 +32,8 @@ class Settings:
     """A pool of the address plan can be limited to hosts with certain tags."""
     full_name: str = ""
     """The name with the domain that this host knows to be its own, or ""."""
+    release: str = ""
+    """The version of this program, for `peers` on other hosts."""
     quarantine_ms: int = 30_000
     named_ms: int = 30 * 24 * 3_600_000
     """How long an address that was asked for by name rests after its release.

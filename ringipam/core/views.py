@@ -347,9 +347,11 @@ class Views(Part):
                     linked=linked,
                     protocol=self._links.protocol(member.peer) if linked else None,
                     ignored=self._links.ignored(member.peer) if linked else 0,
+                    release=self._links.release(member),
                 )
             )
-        return PeersReport(shown)
+        dialler = self._links.dialler
+        return PeersReport(shown, sorted(dialler.given()) or UNSET, dialler.forgotten() or UNSET)
 
     def in_doubt(self) -> ConflictsReport:
         shown = [

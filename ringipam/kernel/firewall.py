@@ -114,8 +114,9 @@ def announces_changes() -> bool:
     return all(os.path.realpath(path).endswith("/xtables-nft-multi") for path in found)
 
 
-def withdraw() -> None:
-    """Remove the rules of all daemons. Raises OSError."""
+def withdraw() -> bool:
+    """Remove the rules of all daemons. Returns whether there were any. Raises OSError."""
+    had_rules = False
     for program in filter(shutil.which, PROGRAMS.values()):
         for table in HOOKS:
             listed = _Table(program, table)
@@ -123,6 +124,8 @@ def withdraw() -> None:
             if chains := listed.our_chains() or [name + end for name in set(map(_target, calls)) for end in ENDS]:
                 emptied = _definitions({chain: [] for chain in chains})  # this also makes those that were only guessed
                 listed.change([*emptied, *(f"-D {call}" for call in calls), *(f"-X {chain}" for chain in chains)])
+                had_rules = True
+    return had_rules
 
 
 def withdraw_family(port: int, family: int) -> int:

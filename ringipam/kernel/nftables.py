@@ -146,12 +146,16 @@ def firewalld_advice(ranges: Sequence[Cidr]) -> str:
     return "" if is_open else firewalld.advice(ranges, dict(CHAIN.findall(text)))
 
 
-def withdraw() -> None:
-    """Remove the rules and tables of all daemons. Raises OSError."""
-    for name in own_tables():
+def withdraw() -> bool:
+    """Remove the rules and tables of all daemons. Returns whether there were any. Raises OSError."""
+    had_rules = bool(tables := own_tables())
+    for name in tables:
         output_of("nft", "delete", "table", "inet", name)
     for table in _tables():
-        _change([command for chain in _chains(table, _listed(table)) for command in _deletions(chain, MARK)])
+        deletions = [command for chain in _chains(table, _listed(table)) for command in _deletions(chain, MARK)]
+        _change(deletions)
+        had_rules |= bool(deletions)
+    return had_rules
 
 
 def own_tables() -> list[str]:

@@ -158,11 +158,13 @@ def check_port(port: int) -> None:
                 raise OSError(f"cannot open UDP port {port}: {error.strerror}") from None
 
 
-def withdraw(netlink: Netlink) -> None:
-    """Remove the interfaces of all daemons. `wireguard-go` ends with its interface."""
-    for link in links(netlink):
-        if link.kind in KINDS and re.fullmatch(rf"{PREFIX}\d+", link_name(netlink, link.number)):
-            remove_link(netlink, link.number)
+def withdraw(netlink: Netlink) -> bool:
+    """Remove the interfaces of all daemons. `wireguard-go` ends with its interface. Returns whether there was any."""
+    tunnels = (link.number for link in links(netlink) if link.kind in KINDS)
+    ours = [number for number in tunnels if re.fullmatch(rf"{PREFIX}\d+", link_name(netlink, number))]
+    for number in ours:
+        remove_link(netlink, number)
+    return bool(ours)
 
 
 class _InKernel(Device):

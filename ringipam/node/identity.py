@@ -10,6 +10,7 @@ from ringipam.core.durable import Change, PutMeta, Stored
 from ringipam.core.settings import Settings, name_of
 from ringipam.errors import StoreError
 from ringipam.model.config import Config, format_endpoint, is_loopback, parse_endpoint, parse_init, peer_endpoint
+from ringipam.version import release
 
 UID_BITS = 48
 STRICT_REST_MS = 30_000
@@ -60,6 +61,7 @@ def settings(
         excluded=config.excluded,
         tags=config.all_tags,
         full_name=_full_name(config.name),
+        release=release(),
         quarantine_ms=quarantine_ms,
         strict_rest_ms=max(STRICT_REST_MS, quarantine_ms),
         older_ring_ms=0 if is_loopback(parse_endpoint(config.listen_on)[0]) else OLDER_RING_MS,

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
 from ringipam.errors import RequestError
 from ringipam.model.config import TIMEOUT_S, check_timeout
-from ringipam.terminal.output import print_json, warn
+from ringipam.model.lease import with_helpers
+from ringipam.terminal.output import print_error, print_json, wants_json_errors
 from ringipam.terminal.progress import waits_for_daemon
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ class Parser(argparse.ArgumentParser):
     """The command to suggest for a word, where the most similar command would do something else."""
 
     def error(self, message: str) -> NoReturn:
-        self.exit(2, f"ringipam: {' '.join(message.split())} (see {self.prog} --help)\n")
+        end_for_usage(f"{message} (see {self.prog} --help)")
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         """For an unknown command, suggest one command. argparse would list them all."""
@@ -41,6 +42,12 @@ class Parser(argparse.ArgumentParser):
             advice = f"; did you mean `{meant}`?" if meant else ""
             raise argparse.ArgumentError(None, f"unknown command {value!r}{advice}")
         super()._check_value(action, value)
+
+
+def end_for_usage(message: str) -> NoReturn:
+    """End the program with status 2."""
+    print_error(RequestError(message))
+    raise SystemExit(2)
 
 
 def _closest_command(word: str, names: Iterable[str]) -> str | None:
@@ -139,6 +146,23 @@ TIMEOUT = argument(
     default=TIMEOUT_S,
 )
 YES = flag("--yes", "do not ask; needed where there is no terminal")
+IF_NEEDED = flag("--if-needed", "succeed if this is done already")
+"""It turns only those errors into a success that have the detail `already_done`."""
+
+
+def watching(options: argparse.Namespace, look: Callable[[], object]) -> Callable[[], bool]:
+    """Return a function that says whether the result of `look` has changed since. It looks only with --json."""
+    before = look() if options.json else None
+    return lambda: bool(options.json) and look() != before
+
+
+def watching_leases(options: argparse.Namespace, daemon: Client, holder: str) -> Callable[[], bool]:
+    """Like `watching`, for the leases of a holder. The id `_` gets a new lease each time."""
+    if holder == "_":
+        return lambda: True
+    return watching(
+        options, lambda: [(one.lease, one.class_, one.description) for one in with_helpers(daemon.lookup(holder))]
+    )
 
 
 def view(method: str, show: Callable[[Any], None], *passed: str) -> Run:
@@ -154,8 +178,7 @@ def view(method: str, show: Callable[[Any], None], *passed: str) -> Run:
 def require_yes(options: argparse.Namespace, what: str) -> None:
     """If there is no terminal and --yes is not given, end the program with status 2."""
     if not options.yes and not sys.stdin.isatty():
-        warn(f"{what}: confirm this with --yes, as there is no terminal to ask on")
-        raise SystemExit(2)
+        end_for_usage(f"{what}: confirm this with --yes, as there is no terminal to ask on")
 
 
 def confirm(options: argparse.Namespace, question: str) -> None:
@@ -169,6 +192,8 @@ def ask(question: str) -> None:
     """Ask the user on the terminal. End the program if the answer is no."""
     print(f"{question}? [y/N] ", end="", file=sys.stderr, flush=True)  # standard output may be JSON
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        if wants_json_errors():
+            raise RequestError("nothing was done")
         print("nothing was done", file=sys.stderr)
         raise SystemExit(1)
 

@@ -5,13 +5,16 @@ from __future__ import annotations
 import csv
 import io
 import json
+import os
 import sys
 from argparse import Namespace
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from io import TextIOWrapper
 from typing import Any
 
-from ringipam.errors import RequestError
+from ringipam.errors import RequestError, RingIpamError
+
+ERRORS_VARIABLE = "RINGIPAM_ERRORS"
 
 
 def shows_everything() -> bool:
@@ -32,8 +35,27 @@ def print_answer(options: Namespace, data: object, *lines: str) -> None:
             print(line)
 
 
+def print_change(options: Namespace, data: Mapping[str, object], changed: bool, *lines: str) -> None:
+    """Like `print_answer`, for a command that changes something. Its JSON says whether it did."""
+    print_answer(options, {**data, "changed": changed}, *lines)
+
+
 def warn(text: str) -> None:
     print(f"ringipam: {text}", file=sys.stderr)
+
+
+def wants_json_errors() -> bool:
+    return os.environ.get(ERRORS_VARIABLE, "").strip().lower() == "json"
+
+
+def print_error(error: RingIpamError) -> None:
+    """Print why a command has failed, in one line: as text, or as the JSON of docs/http.md."""
+    message = " ".join(error.message.split())
+    if wants_json_errors():
+        shown = {"error": {**error.details, "code": error.code, "message": message}}
+        print(json.dumps(shown, default=str), file=sys.stderr)
+    else:
+        warn(message)
 
 
 def print_fields(fields: Iterable[tuple[str, str]]) -> None:

@@ -16,7 +16,7 @@ from asking import FakeNode
 from msgspec.structs import replace
 from running import Run
 
-from ringipam.api.leases import AllocateAll
+from ringipam.api.leases import AllocateAll, Leases
 from ringipam.errors import NoSpaceError, StoreError
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import ALSO_ON, OUTRUN, TICKET, VIA
@@ -50,7 +50,7 @@ def test_an_address_of_each_of_several_subnets_is_one_request(run: Run, book: Fa
 
     assert (done.status, done.out) == (0, "10.32.4.1/24\nfd00:32::1/64\n")
     assert [lease["address"] for lease in as_json["leases"]] == ["10.32.4.1", "fd00:32::1"]
-    assert [type(verb) for verb in book.asked] == [AllocateAll, AllocateAll]
+    assert [type(verb) for verb in book.asked if not isinstance(verb, Leases)] == [AllocateAll, AllocateAll]
 
 
 def test_lookup_of_an_unknown_id_prints_nothing_and_fails(run: Run, book: FakeNode) -> None:
@@ -109,11 +109,11 @@ def test_release_of_an_unknown_id_says_so_and_fails(run: Run, book: FakeNode) ->
 def test_json_is_a_lease_or_a_list_of_leases(run: Run, book: FakeNode) -> None:
     lease = json.loads(run("allocate", "c1", "--json").out)
 
-    assert lease["address"] == "10.32.0.1"
-    assert json.loads(run("claim", "c1", "10.32.0.1/12", "--json").out) == lease
+    assert (lease["address"], lease.pop("changed")) == ("10.32.0.1", True)
+    assert json.loads(run("claim", "c1", "10.32.0.1/12", "--json").out) == {**lease, "changed": False}
     assert json.loads(run("lookup", "c1", "--json").out) == {"leases": [lease]}
     assert json.loads(run("list", "--json").out) == {"leases": [lease]}
-    assert json.loads(run("release", "c1", "--json").out) == {"leases": [lease]}
+    assert json.loads(run("release", "c1", "--json").out) == {"leases": [lease], "changed": True}
     assert json.loads(run("list", "--json").out) == {"leases": []}
 
 
@@ -346,7 +346,7 @@ def test_reconcile_releases_the_leases_of_those_whom_the_list_does_not_name(
 
     assert planned.out == "would release 10.32.0.2/12 of c2\nwould release 10.32.0.3/12 of c3\n"
     assert (kept.status, kept.out) == (0, "")
-    assert json.loads(young.out) == {"leases": []}
+    assert json.loads(young.out) == {"leases": [], "changed": False}
     assert done.out == planned.out.replace("would release", "released")
     assert [lease.id for lease in book.leases.values()] == ["c1"]
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from asking import FakeNode
 from running import Run
+from support.repeating import twice
 
 from ringipam.core.durable import PutLease, PutMeta, PutRange, PutTokens, Record, Recorded
 from ringipam.core.wire.claims import NOBODY, Claim
@@ -97,7 +98,7 @@ def test_repair_asks_and_does_what_is_agreed_to(run: Run, data: Path, monkeypatc
 def test_repair_with_yes_asks_nothing(run: Run, data: Path) -> None:
     spoil(data, "UPDATE sums SET rows = 7 WHERE name = 'leases'")
 
-    assert run("repair", "--yes", "--data-dir", str(data)).status == 0
+    assert twice(lambda *words: run(*words).out, "repair", "--yes", "--data-dir", str(data))["sound"]
 
 
 def test_history_of_a_directory_is_shown_in_columns_or_as_json(run: Run, data: Path) -> None:

@@ -128,7 +128,7 @@ def test_remove_peer_says_what_was_taken_over(run: Run, book: FakeNode) -> None:
         RemovePeers(("host2", "host4.77c1"), 30_000, off=True),
     ]
     answer = json.loads(run("remove-peer", "host2", "--off", "--yes", "--json").out)
-    assert answer == {"removed": ["host2"], "taken": 64, "without": [], "also": []}
+    assert answer == {"removed": ["host2"], "taken": 64, "without": [], "also": [], "changed": True}
 
 
 def test_a_range_is_added_for_all_hosts_and_listed(run: Run, book: FakeNode) -> None:

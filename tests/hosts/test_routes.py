@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import signal
 import time
@@ -151,6 +152,8 @@ def test_routes_stay_while_a_daemon_is_down_and_go_on_request(lab: Lab) -> None:
     assert host.view("status")["routes"] == "off"
     removed = run(*host.inside, *RINGIPAM, "routes", "--remove", "--socket", str(host.socket))
     assert re.fullmatch(r"removed \d+ routes and the firewall rules of ringipam\n", removed)
+    again = run(*host.inside, *RINGIPAM, "routes", "--remove", "--json", "--socket", str(host.socket))
+    assert json.loads(again) == {"removed": [], "changed": False}
     assert not routes(host)
     assert "RINGIPAM" not in run(*host.inside, "iptables-save") + run(*host.inside, "ip6tables-save")
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from lab import RINGIPAM, Host, Lab, ask, entering, run, until
+from support.repeating import twice
 
 pytestmark = pytest.mark.root
 
@@ -156,7 +157,7 @@ def test_conflicts_names_the_card_and_the_interface_and_an_operator_can_accept_t
     assert all(one["used_by"] == f"{card} on br0" for one in shown)
 
     accepted = shown[0]["first"]
-    host.cli("conflicts", "resolve", accepted, "--yes")
+    twice(host.cli, "conflicts", "resolve", accepted, "--yes", "--if-needed")
     assert accepted not in host.in_doubt()
 
 

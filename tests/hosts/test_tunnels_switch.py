@@ -14,6 +14,7 @@ import pytest
 from lab import RINGIPAM, Lab, entering, run, until
 from reaching import RANGES
 from routingdaemons import stopped
+from support.repeating import twice
 from tunnelling import (
     INTERFACE,
     MARKS,
@@ -188,7 +189,7 @@ def test_a_connection_outlasts_both_switches_and_nothing_is_left(ring: Ring) -> 
 def test_packets_never_fall_back_to_plain_text(ring: Ring) -> None:
     """Neither without UDP, nor while the interface is missing and no daemon notices it."""
     host, (sender, receiver) = ring.hosts[0], ring.containers
-    host.cli("tunnels", "on")
+    twice(host.cli, "tunnels", "on")
     await_device(ring, INTERFACE)
     host.run(f"ip route add default via {ring.hosts[1].address}")
     host.run(f"ip -6 route add default via {link_local(ring.hosts[1])} dev br0")

@@ -90,8 +90,10 @@ class Resolutions(Part):
         if not doubtful.size and within.size == 1 and not verb.take and self.unleased.accept(verb.start):
             self.effects.reply(request, ResolvedReport([address_text(verb.start)] * 2))
             return
+        if not doubtful.size and carried:
+            raise NotFoundError(NOT_OWNED)
         if not doubtful.size:
-            raise NotFoundError(NOT_OWNED if carried else "nothing is in doubt there: see `ringipam conflicts`")
+            raise NotFoundError("nothing is in doubt there: see `ringipam conflicts`", already_done=True)
         if objection := next(filter(None, (self._objection(Range(*piece)) for piece in doubtful)), ""):
             raise RequestError(objection)
         if verb.take:

@@ -62,13 +62,14 @@ def matches(lease: Lease, verb: Release) -> bool:
     return verb.address in (None, lease.at) and verb.lease in (None, lease.lease)
 
 
-def no_such_lease(verb: Release) -> NotFoundError:
-    """The error for a request that matches no lease."""
+def no_such_lease(verb: Release, *, may_come_back: bool = False) -> NotFoundError:
+    """The error for a request that matches no lease. A lease may come back while a host recovers its leases."""
+    text = f"no addresses for {verb.id}"
     if verb.lease is not None:
-        return NotFoundError(f"{verb.id} does not hold the lease {verb.lease}")
-    if verb.address is not None:
-        return NotFoundError(f"{verb.id} does not hold {to_address(verb.address)}")
-    return NotFoundError(f"no addresses for {verb.id}")
+        text = f"{verb.id} does not hold the lease {verb.lease}"
+    elif verb.address is not None:
+        text = f"{verb.id} does not hold {to_address(verb.address)}"
+    return NotFoundError(text, already_done=not may_come_back)
 
 
 def takes_place_of(new: Lease, lost: Lease) -> bool:

@@ -94,6 +94,9 @@ class Dialler(Part):
         """Map each address from `launch` or `connect` that is not forgotten to the peer there, or to ""."""
         return {at: self.configured.get(at) or one.peer for at, one in self.targets.items() if one.configured}
 
+    def forgotten(self) -> list[str]:
+        return sorted(self._overrides.forgotten)
+
     def answers_connect(self, peer: str, dialled: str) -> bool:
         """Whether the latest `connect` has named this peer."""
         return self.connected in self.targets and (dialled == self.connected or self.named == peer)

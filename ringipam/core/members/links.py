@@ -46,6 +46,7 @@ OLDER_RING_VALID_MS = 15_000
 PEERS_FIRST_MS = 5_000
 """How long a host without a ring goes on trying its PEERs, once another host has offered it a ring."""
 GREETING_TIMEOUT_MS = 5_000
+PROTOCOL_OF_0_4 = 6
 
 
 @dataclass(slots=True)
@@ -143,6 +144,13 @@ class Links(Part):
         """The protocol version of a link: the newest that both ends know."""
         return min(PROTOCOL_MAX, self.hello(peer).protocol_max)
 
+    def release(self, member: Member) -> str | None:
+        """The release that a member runs. Hosts of 0.4 name none, and drop it from the records that they pass on."""
+        if member.peer not in self._by_peer:
+            return member.release or None
+        hello = self.hello(member.peer)
+        return hello.release or ("0.4" if hello.protocol_max >= PROTOCOL_OF_0_4 else "before 0.4")
+
     def ignored(self, peer: str) -> int:
         """How many messages of unknown kinds a linked peer has sent."""
         return self._links[self._by_peer[peer]].ignored
@@ -170,7 +178,7 @@ class Links(Part):
         if chosen in gone:
             self.members.hide(chosen)
         elif not self.dialler.forget(chosen or verb.peer, is_refused=self._refusals.pop(chosen, None) is not None):
-            raise NotFoundError(f"no peer and no address {verb.peer} is known")
+            raise NotFoundError(f"no peer and no address {verb.peer} is known", already_done=True)
         self.effects.reply(request, None)
 
     # ── links come and go ────────────────────────────────────────────────────────────────────────
@@ -257,6 +265,7 @@ class Links(Part):
             self.history.boot,
             self.history.commits.nonce,
             *(BeforeRing() if self.possession.cluster else self._told),
+            release=self.settings.release,
         )
         self.effects.emit(Send(link, hello, leads=True))
 

@@ -44,7 +44,7 @@ class Members(Membership):
         effects: Effects,
         shuffle: Callable[[list[str]], list[str]],
     ) -> None:
-        me = Member(settings.peer, settings.address, 1, Health.ALIVE, (), tags=settings.tags)
+        me = Member(settings.peer, settings.address, 1, Health.ALIVE, (), tags=settings.tags, release=settings.release)
         super().__init__(me, settings.probe_ms, settings.probe_timeout_ms, shuffle)
         self._history = history
         self.has_namesake: Callable[[], bool] = bool

@@ -152,7 +152,7 @@ class Leaving(Part):
     def _check(self, verb: Leave) -> None:
         """Raise an error if this host cannot leave."""
         if self.has_left:
-            raise RequestError(LEFT)
+            raise RequestError(LEFT, already_done=True)
         if self.history.fenced:
             raise FencedError(f"this host owns nothing that it could give away: {self.history.fenced}")
         if not self.possession.cluster:

@@ -31,7 +31,8 @@ class RemovalPlans(Part):
             complete = self.possession.complete(new)
             state = self.pools.closed.get(new)
             step = f", and {state}: `ringipam range restore {new}` issues it again" if state else ""
-            return RequestError(f"{new} is already a range of this cluster{step}") if complete else None
+            text = f"{new} is already a range of this cluster{step}"
+            return (RequestError(text) if state else RequestError(text, already_done=True)) if complete else None
         if old is not None:
             return RequestError(f"{new} overlaps {old}, which is already a range of this cluster")
         for name, pool in self.pools.all.items():

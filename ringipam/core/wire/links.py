@@ -50,6 +50,8 @@ class Hello(Struct, frozen=True, gc=False):
     """Where an observer without a ring may still get a ring from: a silent PEER, or an older ring (S5)."""
     named: Added[PeerIds] = ()
     """Once all PEERs of an observer have answered: those PEERs, and hosts that have dialled it and may form a ring."""
+    release: Added[Word] = ""
+    """The version of the sender's program, for `peers`."""
 
 
 @message(2)

@@ -118,6 +118,8 @@ class Member(NamedTuple):
     serving: Added[Serving | None] = None
     """None if the member takes no virtual addresses."""
     tunnel: Added[Tunnel | None] = None
+    release: Added[Word] = ""
+    """The version of the member's program, for `peers` on the hosts that have no link to it."""
 
     @property
     def stamp(self) -> tuple[int, int, int]:

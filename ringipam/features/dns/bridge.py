@@ -181,7 +181,7 @@ def disconnect(options: Namespace) -> None:
         path = _path(dockerd.flags())
         before, leases, copy = read_settings(path), _leases(daemon), copy_of(path)
         if not leases and not copy.exists():
-            raise NotFoundError("Docker's default bridge is not connected")
+            raise NotFoundError("Docker's default bridge is not connected", already_done=True)
         ours = [*(lease.block for lease in leases), *(_ranges(daemon) if copy.exists() else ())]
         after, block = _without_our_server(daemon, before, read_settings(copy), read_note(path)), bridge_of(before)
         former = _unused_bip(ours, leases)
@@ -204,7 +204,7 @@ def disconnect(options: Namespace) -> None:
     steps = [f"wrote {path}"] * is_changed + [f"released {one}" for one in released]
     if is_changed and "bip" in after and after["bip"] == former:
         steps.append("keep bip there until Docker has started with it, or Docker returns to its old block")
-    result = {"file": str(path), "changed": is_changed, "released": released}
+    result = {"file": str(path), "changed": is_changed or bool(released), "released": released}
     print_answer(options, result, *(steps or ["nothing was changed"]))
 
 

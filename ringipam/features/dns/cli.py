@@ -7,6 +7,7 @@ from argparse import Namespace
 from ringipam.errors import RequestError
 from ringipam.terminal.arguments import (
     DAEMON,
+    IF_NEEDED,
     JSON,
     TIMEOUT,
     YES,
@@ -49,7 +50,13 @@ def add_commands(commands: Commands) -> None:
     )
     add_command(actions, "connect-docker", about, _connect, block, *servers, TIMEOUT, *usual, epilog=CONNECT)
     add_command(
-        actions, "disconnect-docker", "undo that, and release the block", _disconnect, *usual, epilog=DISCONNECT
+        actions,
+        "disconnect-docker",
+        "undo that, and release the block",
+        _disconnect,
+        IF_NEEDED,
+        *usual,
+        epilog=DISCONNECT,
     )
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from ringipam.errors import RequestError
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import DAEMON, TIMEOUT, YES, Commands, add_command, argument, client, confirm, flag
-from ringipam.terminal.output import count_text, print_answer, print_json, warn
+from ringipam.terminal.output import count_text, print_change, warn
 
 if TYPE_CHECKING:
     from ringipam.features.importing.changes import Changes
@@ -145,7 +145,7 @@ def _command(options: Namespace) -> Iterator[str]:
                 yield str(value)
 
 
-def _import(options: Namespace) -> int:
+def _import(options: Namespace) -> None:
     from ringipam.features.importing.changes import decide
     from ringipam.features.importing.formats import read
     from ringipam.features.importing.transfer import carry_out, check_plan, keep, look_at
@@ -174,12 +174,11 @@ def _import(options: Namespace) -> int:
     if is_due:
         carry_out(daemon, cluster, changes, options.timeout)
     if options.json:
-        print_json({"done": is_due, **_as_json(found, changes)})
+        print_change(options, {"done": is_due, **_as_json(found, changes)}, is_due)
     elif not refusal and not options.dry_run:
         print("imported" if is_due else "no changes")
     if refusal:
-        warn(f"nothing {'would be' if options.dry_run else 'was'} imported: {refusal}")
-    return 1 if refusal else 0
+        raise RequestError(f"nothing {'would be' if options.dry_run else 'was'} imported: {refusal}")
 
 
 def _check_local(options: Namespace) -> None:
@@ -240,4 +239,4 @@ def _hand_back(options: Namespace) -> None:
 
     _check_local(options)
     written = write(options.directory, addresses(client(options), options.network, warn), warn)
-    print_answer(options, {"written": list(map(str, written))}, *(f"wrote {path}" for path in written))
+    print_change(options, {"written": list(map(str, written))}, bool(written), *(f"wrote {path}" for path in written))

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from ringipam.errors import RequestError
 from ringipam.model.lease import with_helpers
 from ringipam.model.mac import check_mac
 from ringipam.terminal.arguments import (
     DAEMON,
+    IF_NEEDED,
     TIMEOUT,
     Commands,
     add_command,
@@ -18,9 +21,10 @@ from ringipam.terminal.arguments import (
     client,
     free_text,
     view,
+    watching,
 )
 from ringipam.terminal.output import (
-    print_answer,
+    print_change,
     print_rows,
     warn,
 )
@@ -54,35 +58,49 @@ def add_commands(commands: Commands) -> None:
         *DAEMON,
     )
     add_command(actions, "attach", "note that a machine uses the address of a user", _attach, name, address, *DAEMON)
-    add_command(actions, "detach", "undo attach", partial(_attach, on=False), name, address, *DAEMON)
+    add_command(actions, "detach", "undo attach", partial(_attach, on=False), name, address, IF_NEEDED, *DAEMON)
     add_command(actions, "list", "list all machines with their addresses", view("machines", _list), *DAEMON)
-    add_command(actions, "remove", "release the addresses of a machine, and forget it", _remove, name, *DAEMON)
+    about = "release the addresses of a machine, and forget it"
+    add_command(actions, "remove", about, _remove, name, IF_NEEDED, *DAEMON)
+
+
+def _watching(options: Namespace) -> Callable[[], bool]:
+    def look() -> object:
+        try:
+            return daemon.machines(options.machine)["machines"]
+        except RequestError:  # a daemon of release 0.4 shows only all machines
+            return daemon.machines()["machines"]
+
+    daemon = client(options)
+    return watching(options, look)
 
 
 def _add(options: Namespace) -> None:
-    daemon = client(options)
+    daemon, has_changed = client(options), _watching(options)
     former = {lease.mac for lease in with_helpers(daemon.lookup(f"machine:{options.machine}"))}
     daemon.add_machine(options.machine, options.mac, options.description)
-    print_answer(options, {})
+    print_change(options, {}, has_changed())
     for mac in filter(None, former - {check_mac(options.mac)}):
         warn(f"the old hardware of {options.machine} ({mac}) must be off: the new one gets its addresses")
 
 
 def _address(options: Namespace) -> None:
+    has_changed = _watching(options)
     lease, unreached = client(options).machine_address(options.machine, options.pool, options.mac, options.timeout)
-    print_answer(options, lease.as_json() | {"unreached": unreached}, lease.interface)
+    print_change(options, lease.as_json() | {"unreached": unreached}, has_changed(), lease.interface)
     if unreached:
         warn(f"{', '.join(unreached)} cannot be reached, and will offer the address by DHCP when it is back")
 
 
 def _attach(options: Namespace, on: bool = True) -> None:
+    has_changed = _watching(options)
     client(options).attach(options.machine, options.address, on)
-    print_answer(options, {})
+    print_change(options, {}, has_changed())
 
 
 def _remove(options: Namespace) -> None:
     client(options).remove_machine(options.machine)
-    print_answer(options, {})
+    print_change(options, {}, True)
 
 
 def _list(found: dict[str, Any]) -> None:

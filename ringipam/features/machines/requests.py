@@ -16,9 +16,12 @@ from ringipam.model.names import check_name
 from ringipam.model.plan import Pool
 from ringipam.model.text import typed
 
-MachineName = Annotated[
-    str, Outer(check=lambda text: check_name("the name of a machine", typed(str(text))), name="machine")
-]
+
+def _check_machine(text: str) -> str:
+    return check_name("the name of a machine", typed(str(text)))
+
+
+MachineName = Annotated[str, Outer(check=_check_machine, name="machine")]
 
 
 class InterfaceReport(Report):
@@ -43,6 +46,8 @@ class MachinesReport(Report):
 @served("GET /v1/machines", "machines", "read")
 class ShowMachines(Request[MachinesReport], frozen=True):
     """Return all machines, as in `ringipam machine list --json`."""
+
+    name: Annotated[str, Outer("Only this machine.", lambda text: text and _check_machine(text), name="machine")] = ""
 
 
 @served("PUT /v1/machines/{machine}", "add_machine", "admin")

@@ -218,7 +218,7 @@ class Machines(Part):
         if verb.on and (lease is None or lasting_class(lease.id) != "user"):
             raise NotFoundError(f"{shown} belongs to no user: `ringipam allocate --user` gives one")
         if not verb.on and not is_marked and verb.address not in self._known(verb.name).floating:
-            raise NotFoundError(f"the machine {verb.name} does not use {shown}")
+            raise NotFoundError(f"the machine {verb.name} does not use {shown}", already_done=self.knows_documents())
 
         def is_wanted() -> bool:
             return verb.on or request in self._associations.open
@@ -246,8 +246,9 @@ class Machines(Part):
         """Release the addresses of a machine, and forget it."""
         self._lasting.name_clashes.check_one_meaning(machine_id(verb.name))
         leases = self._lasting.of_all(machine_id(verb.name))
-        if not leases:  # otherwise, another host may have removed it while this one was cut off
-            self._known(verb.name)
+        if not leases and verb.name not in self.shared.machines:  # with leases, another host may have removed it
+            text = f"there is no machine {verb.name}: see `ringipam machine list`"
+            raise NotFoundError(text, already_done=self.knows_documents())
         self._lasting.check_servers(leases)
         known = {lease.at: self.register.changes[lease.at] for lease in leases}
 
@@ -295,12 +296,14 @@ class Machines(Part):
         )
         self.effects.reply(request, Unseen(list(islice(self.rng.drawn(list(unseen)), LOOKED_MAX))))
 
-    def _show(self, request: int, _: ShowMachines) -> None:
-        """All machines, as in `ringipam machine list --json`."""
+    def _show(self, request: int, verb: ShowMachines) -> None:
+        """All machines or one machine, as in `ringipam machine list --json`."""
+        machines = self.shared.machines
+        names = [holder_meant(self, machine_id(verb.name)).removeprefix("machine:")] if verb.name else sorted(machines)
         self.effects.reply(
             request,
             MachinesReport(
-                [self._shown(name, machine) for name, machine in sorted(self.shared.machines.items())],
+                [self._shown(name, machines[name]) for name in names if name in machines],
                 {
                     name_of(peer): list(map(str, subnets))
                     for peer, subnets in self.shared.dhcp.items()

@@ -40,13 +40,12 @@ class Catalogue:
     @property
     def is_known(self) -> bool:
         """Whether this host has compared its documents since its start, or has nobody to compare with."""
-        state = self._state
-        return state.shared.compared or (state.possession.complete() and not state.members.others())
+        return self._state.knows_documents()
 
-    def missing(self, text: str) -> RingIpamError:
+    def missing(self, text: str, **details: object) -> RingIpamError:
         """Return the error for a set or name that this host does not know."""
         if self.is_known or not self._state.members.others():
-            return NotFoundError(f"{text}: `ringipam names list` shows all sets")
+            return NotFoundError(f"{text}: `ringipam names list` shows all sets", **details)
         return NotReadyError(f"{text}, but this host has not heard the other hosts since its start: try again")
 
     def next_steps(self, found: NameSet) -> str:

@@ -82,7 +82,7 @@ class Changes(Part):
         if isinstance(verb, AddNames):
             return self._added(verb, found)
         if found is None:
-            raise self._catalogue.missing(f"there is no set {verb.set_}")
+            raise self._catalogue.missing(f"there is no set {verb.set_}", already_done=self.knows_documents())
         return None if found.state == "closed" else replace(found, state="closed")
 
     def _added(self, verb: AddNames, found: NameSet | None) -> NameSet:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ringipam.features.names.pattern import NAME_LENGTH_MAX, parse_pattern
@@ -12,6 +13,7 @@ from ringipam.model.lease import DESCRIPTION, FOREIGN, check_new_holder
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
     DAEMON,
+    IF_NEEDED,
     TIMEOUT,
     Commands,
     add_command,
@@ -20,10 +22,13 @@ from ringipam.terminal.arguments import (
     checked,
     client,
     free_text,
+    watching,
+    watching_leases,
 )
-from ringipam.terminal.output import print_answer, print_json, print_rows, print_table, size_text, warn
+from ringipam.terminal.output import print_change, print_json, print_rows, print_table, size_text, warn
 
 if TYPE_CHECKING:
+    from ringipam import Client
     from ringipam.results import LeasedNameDict
 
 ADD = (
@@ -56,34 +61,42 @@ def add_commands(commands: Commands) -> None:
     only = argument("set", "SET", "only this set", nargs="?", type=checked(check_set))
     add_command(actions, "list", "show the sets, and who holds their names on all hosts", _list, only, *DAEMON)
     about = "remove a set of which no name is held"
-    add_command(actions, "remove", about, _remove, set_, TIMEOUT, *DAEMON, epilog=REMOVE)
+    add_command(actions, "remove", about, _remove, set_, IF_NEEDED, TIMEOUT, *DAEMON, epilog=REMOVE)
 
 
 def _add(options: Namespace) -> None:
-    found = client(options).add_names(options.set, options.pattern, options.pool, options.timeout)
+    def look() -> object:
+        return [one["state"] for one in daemon.leased_names(own=True)["sets"] if one["set"] == options.set.lower()]
+
+    daemon = client(options)
+    has_changed = watching(options, look)
+    found = daemon.add_names(options.set, options.pattern, options.pool, options.timeout)
     names = "1 name" if found["names"] == 1 else f"{size_text(found['names'])} names"
-    print_answer(options, found, f"the set {found['set']} has {names} for {found['cidr']}")
+    print_change(options, found, has_changed(), f"the set {found['set']} has {names} for {found['cidr']}")
 
 
 def _remove(options: Namespace) -> None:
     found = client(options).remove_names(options.set, options.timeout)
-    print_answer(options, found, f"removed the set {found['set']}")
+    print_change(options, found, True, f"removed the set {found['set']}")
 
 
 def _lease(options: Namespace) -> None:
-    _show(options, client(options).lease_name(options.set, options.id, "", _labels(options), options.timeout))
+    _show(options, lambda daemon: daemon.lease_name(options.set, options.id, "", _labels(options), options.timeout))
 
 
 def _claim(options: Namespace) -> None:
-    _show(options, client(options).claim_name(options.name, options.id, _labels(options), options.timeout))
+    _show(options, lambda daemon: daemon.claim_name(options.name, options.id, _labels(options), options.timeout))
 
 
 def _labels(options: Namespace) -> dict[str, str]:
     return {} if options.description is None else {DESCRIPTION: options.description}
 
 
-def _show(options: Namespace, found: LeasedNameDict) -> None:
-    print_answer(options, found, f"{found['name']} {_interface(found)}")
+def _show(options: Namespace, get: Callable[[Client], LeasedNameDict]) -> None:
+    daemon = client(options)
+    has_changed = watching_leases(options, daemon, options.id)
+    found = get(daemon)
+    print_change(options, found, has_changed(), f"{found['name']} {_interface(found)}")
     if answer := found["lease"]["labels"].get(FOREIGN):
         warn(f"{found['lease']['address']} is in use already: {answer}")
 

@@ -174,20 +174,28 @@ class ShowLeasedNames(Request[LeasedNamesReport], frozen=True):
 
     set_: Annotated[str, Outer("Only this set.", lambda text: text and check_set(text))] = ""
     own: Annotated[bool, Outer("List and count only the leases of this host, and ask no other host.")] = False
+    name: Annotated[str, Outer("List and count only this name.", lambda text: text.strip().lower())] = ""
 
     async def send(self, ask: Ask) -> LeasedNamesReport:
         known = await ask(ReadSets(self.set_))
         assert isinstance(known, KnownSets)
         found: Answer = LeaseList(())
-        if spans := [one.span for one, _ in known.sets if one.was_active]:
+        if spans := [span for one, _ in known.sets if one.was_active and (span := one.span_of(self.name))]:
             where = LeaseFilter(start=min(span.start for span in spans), end=max(span.end for span in spans))
             found = await ask(Leases(cluster=not self.own, where=where))
         assert isinstance(found, LeaseList)
         sets, names = [], []
         for one, shown in known.sets:
             named = ((one.name_of(lease), lease) for lease in found.leases)
-            held = [LeasedNameReport(name, one.name, LeaseReport.of(lease)) for name, lease in named if name]
+            held = [
+                LeasedNameReport(name, one.name, LeaseReport.of(lease))
+                for name, lease in named
+                if self._is_wanted(name)
+            ]
             sets.append(CountedSetReport(**asdict(shown), held=len({each.name for each in held})))
             names += held
         copied = [CopyReport(*one) for one in found.copied]
         return LeasedNamesReport(sets, sorted(names, key=lambda one: one.name), list(found.unreachable), copied)
+
+    def _is_wanted(self, name: str) -> bool:
+        return bool(name) and self.name in ("", name)

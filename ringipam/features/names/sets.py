@@ -47,6 +47,14 @@ class NameSet(Struct, frozen=True, dict=True):
         """The same without the network and broadcast addresses. It is empty for a pattern of one name."""
         return Range(self.cidr.issuable.start, min(self.cidr.issuable.end, self.span.end))
 
+    def span_of(self, name: str) -> Range | None:
+        """The address of a name, or None if the set lacks the name. For "", all addresses that have a name."""
+        if not name:
+            return self.span
+        if (offset := self.pattern.offset(name)) is None:
+            return None
+        return self.span.intersect(Range(self.cidr.start + offset, self.cidr.start + offset + 1))
+
     def name_at(self, address: int) -> str:
         return self.pattern.name(address - self.cidr.start) if self.was_active and address in self.span else ""
 

@@ -8,7 +8,7 @@ from argparse import ArgumentTypeError, Namespace
 from ringipam.errors import InUseError
 from ringipam.model.address import parse_subnet
 from ringipam.terminal import progress
-from ringipam.terminal.arguments import DAEMON, Commands, add_command, add_group, argument, checked, client
+from ringipam.terminal.arguments import DAEMON, IF_NEEDED, Commands, add_command, add_group, argument, checked, client
 from ringipam.terminal.output import print_answer, print_json, print_rows, warn
 
 CREATE = (
@@ -35,7 +35,7 @@ def add_commands(commands: Commands) -> None:
         epilog=CREATE,
     )
     add_command(actions, "list", "show the networks, and the hosts that are left out", _list, *DAEMON)
-    add_command(actions, "remove", "remove an empty network", _remove, name, *DAEMON, epilog=REMOVE)
+    add_command(actions, "remove", "remove an empty network", _remove, name, IF_NEEDED, *DAEMON, epilog=REMOVE)
 
 
 def _length(text: str) -> int:

@@ -6,7 +6,17 @@ import re
 from argparse import Namespace
 
 from ringipam.errors import RequestError
-from ringipam.terminal.arguments import JSON, TIMEOUT, Commands, add_command, add_group, argument, checked, flag
+from ringipam.terminal.arguments import (
+    IF_NEEDED,
+    JSON,
+    TIMEOUT,
+    Commands,
+    add_command,
+    add_group,
+    argument,
+    checked,
+    flag,
+)
 
 NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}")
 CREATE = (
@@ -42,7 +52,7 @@ def add_commands(commands: Commands) -> None:
         epilog=CREATE,
     )
     about = "remove such a network, and release its block"
-    add_command(actions, "remove", about, _remove, name, socket, JSON, epilog=REMOVE)
+    add_command(actions, "remove", about, _remove, name, IF_NEEDED, socket, JSON, epilog=REMOVE)
 
 
 def _check_name(name: str) -> None:

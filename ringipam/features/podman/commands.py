@@ -102,7 +102,7 @@ def remove(options: Namespace) -> None:
     with _Blocks(options, "remove") as blocks:
         network, leases = blocks.network(), blocks.leases()
         if network is None and not leases:
-            raise NotFoundError(f"there is no Podman network {name}, and no lease of one")
+            raise NotFoundError(f"there is no Podman network {name}, and no lease of one", already_done=True)
         if network is not None:
             if not program.is_installed():
                 raise RequestError(f"Podman is not installed: delete {DIRECTORY / name}.json, and repeat this command")
@@ -116,7 +116,7 @@ def remove(options: Namespace) -> None:
     released = [str(lease.subnet) for lease in leases]
     steps = [f"removed the Podman network {name}"] if network else []
     steps += [f"released {' and '.join(released)}"] if released else []
-    print_answer(options, {"network": name, "released": released}, ", and ".join(steps))
+    print_answer(options, {"network": name, "released": released, "changed": True}, ", and ".join(steps))
 
 
 class _Blocks:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from argparse import Namespace
 
-from ringipam.terminal.arguments import DAEMON, Commands, add_command, add_group, argument, client
-from ringipam.terminal.output import print_answer, print_json, print_rows
+from ringipam.terminal.arguments import DAEMON, IF_NEEDED, Commands, add_command, add_group, argument, client
+from ringipam.terminal.output import print_change, print_json, print_rows
 
 FORGET = "No lease ends: a running pod keeps its address until it stops, and gets another one at its next start."
 
@@ -14,7 +14,9 @@ def add_commands(commands: Commands) -> None:
     actions = add_group(commands, "kept", "show or give up the addresses that are kept for pods", "list|forget")
     add_command(actions, "list", "show the addresses that are kept for pods, on all hosts", _list, *DAEMON)
     service = argument("service", "SERVICE", "NAMESPACE/NAME of a pod, or the name of a Podman container")
-    add_command(actions, "forget", "stop keeping the addresses of a pod", _forget, service, *DAEMON, epilog=FORGET)
+    add_command(
+        actions, "forget", "stop keeping the addresses of a pod", _forget, service, IF_NEEDED, *DAEMON, epilog=FORGET
+    )
 
 
 def _list(options: Namespace) -> None:
@@ -34,4 +36,6 @@ def _list(options: Namespace) -> None:
 
 def _forget(options: Namespace) -> None:
     found = client(options).forget_kept(options.service)
-    print_answer(options, found, *(f"{one['address']} is no longer kept for {one['service']}" for one in found["kept"]))
+    print_change(
+        options, found, True, *(f"{one['address']} is no longer kept for {one['service']}" for one in found["kept"])
+    )

@@ -122,7 +122,8 @@ class Keeper(Part):
             raise FencedError(f"this host cannot change what is kept: {self.history.fenced}")
         addresses = [at for at, name in self.pools.kept.items() if name == verb.service]
         if not addresses:
-            raise NotFoundError(f"no address is kept for {verb.service[:80]!r}: see `ringipam kept list`")
+            text = f"no address is kept for {verb.service[:80]!r}: see `ringipam kept list`"
+            raise NotFoundError(text, already_done=self.knows_documents())
         report = self._report(addresses)
         # The date makes it win against what a silent owner writes meanwhile.
         self._stays.write({at: replace(self._stays.all[at], is_forgotten=True) for at in addresses}, is_dated=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -19,8 +20,9 @@ from ringipam.terminal.arguments import (
     checked,
     client,
     confirm,
+    watching,
 )
-from ringipam.terminal.output import print_answer, print_json, print_table, warn
+from ringipam.terminal.output import print_change, print_json, print_table, warn
 
 if TYPE_CHECKING:
     from ringipam.results import LeftDict, RangeStateDict
@@ -44,25 +46,28 @@ def add_commands(commands: Commands) -> None:
 
 
 def _drain(options: Namespace) -> None:
-    done = client(options).drain_range(options.range)
-    _print_state(options, done, f"`ringipam range list {done['range']}` shows what is left there")
+    so = f"`ringipam range list {parse_range(options.range)}` shows what is left there"
+    _change(options, client(options).drain_range, so)
 
 
 def _retire(options: Namespace) -> None:
-    _print_state(options, client(options).retire_range(options.range), "its addresses are free for other use")
+    _change(options, client(options).retire_range, "its addresses are free for other use")
 
 
 def _restore(options: Namespace) -> None:
     daemon = client(options)
     if daemon.left_in_range(options.range)["state"] != "in use":
         confirm(options, f"let all hosts issue and route {options.range} again, which no other network may use now")
-    _print_state(options, daemon.restore_range(options.range), "its addresses are issued and routed")
+    _change(options, daemon.restore_range, "its addresses are issued and routed")
 
 
-def _print_state(options: Namespace, done: RangeStateDict, so: str) -> None:
+def _change(options: Namespace, change: Callable[[str], RangeStateDict], so: str) -> None:
+    daemon = client(options)
+    has_changed = watching(options, lambda: [one.get("state") for one in daemon.status()["ranges"]])
+    done = change(options.range)
     if done["unconfirmed"]:
         warn(f"note: not every host acts on this yet: {done['reason']}")
-    print_answer(options, done, f"{done['range']} is {done['state']}: {so}")
+    print_change(options, done, has_changed(), f"{done['range']} is {done['state']}: {so}")
 
 
 def _list(list_all: Run, options: Namespace) -> int | None:

@@ -24,6 +24,7 @@ from ringipam.terminal.arguments import (
 from ringipam.terminal.output import (
     count_text,
     print_answer,
+    print_change,
     print_json,
     print_rows,
     print_table,
@@ -121,14 +122,13 @@ def _remove(options: Namespace) -> None:
             found = routes(netlink)
             for route in found:
                 delete_route(netlink, route)
-            wireguard.withdraw(netlink)
-        firewall.withdraw()
-        nftables.withdraw()
+            had_tunnel = wireguard.withdraw(netlink)
+        had_rules = firewall.withdraw(), nftables.withdraw()
     except OSError as error:
         raise RequestError(f"cannot remove routes: {error.strerror or error}") from None
     removed = list(dict.fromkeys(str(route.destination) for route in found))  # a tunnel has two for each prefix
     text = f"removed {count_text(len(removed), 'route')} and the firewall rules of ringipam"
-    print_answer(options, {"removed": removed}, text)
+    print_change(options, {"removed": removed}, any((removed, had_tunnel, *had_rules)), text)
 
 
 NEXT_STEPS = {

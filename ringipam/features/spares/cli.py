@@ -6,6 +6,7 @@ from argparse import Namespace
 
 from ringipam.errors import RequestError
 from ringipam.features.spares.requests import ShowSpares
+from ringipam.model.lease import MARKED
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -14,9 +15,10 @@ from ringipam.terminal.arguments import (
     argument,
     client,
     flag,
+    watching,
 )
 from ringipam.terminal.output import (
-    print_answer,
+    print_change,
     print_json,
     print_table,
 )
@@ -51,9 +53,14 @@ def _addresses(options: Namespace) -> None:
 
 
 def _use(options: Namespace) -> None:
-    client(options).use(options.address, not options.off)
+    def marks() -> object:
+        return [one["labels"].get(MARKED) for one in daemon.why(options.address)["leases"]]
+
+    daemon = client(options)
+    has_changed = watching(options, marks)
+    daemon.use(options.address, not options.off)
     kept = "is kept only while a process uses it" if options.off else "stays on this host"
-    print_answer(options, {}, f"{options.address} {kept}")
+    print_change(options, {}, has_changed(), f"{options.address} {kept}")
 
 
 def _responder(options: Namespace) -> None:

@@ -9,11 +9,14 @@ import time
 from argparse import ArgumentTypeError, Namespace
 from typing import TYPE_CHECKING
 
+from ringipam.errors import InUseError, NotFoundError, RequestError
+from ringipam.model.text import typed
 from ringipam.terminal import progress
-from ringipam.terminal.arguments import DAEMON, Commands, add_command, add_group, argument, client, flag
-from ringipam.terminal.output import count_text, print_answer, print_json, print_rows, warn
+from ringipam.terminal.arguments import DAEMON, IF_NEEDED, Commands, add_command, add_group, argument, client, flag
+from ringipam.terminal.output import count_text, print_answer, print_change, print_json, print_rows, warn
 
 if TYPE_CHECKING:
+    from ringipam import Client
     from ringipam.results import AuditLineDict
 
 UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
@@ -34,12 +37,13 @@ def add_commands(commands: Commands) -> None:
         argument("--role", about="what it may do", choices=("read", "allocate", "admin"), required=True),
         argument("--tenant", "NAME", "confine it to the pools of this tenant of the address plan"),
         argument("--expires", "TIME", "it ends after this time, such as 12h or 90d (never)", type=_seconds),
+        flag("--if-needed", "make none if there is a token of this name, role and tenant that has not expired"),
         *DAEMON,
         epilog=ADD,
     )
     add_command(actions, "list", "show all tokens, without their secrets", _list, *DAEMON)
-    token_id = argument("token", "ID", "as in `ringipam token list`")
-    add_command(actions, "revoke", "end a token on all hosts", _revoke, token_id, *DAEMON, epilog=REVOKE)
+    token_id = argument("token", "ID|NAME", "as in `ringipam token list`; a name must fit only one token")
+    add_command(actions, "revoke", "end a token on all hosts", _revoke, token_id, IF_NEEDED, *DAEMON, epilog=REVOKE)
     add_command(
         commands,
         "audit",
@@ -64,8 +68,21 @@ def _seconds(text: str) -> int:
 
 
 def _add(options: Namespace) -> None:
-    made = client(options).add_token(options.name, options.role, options.tenant, options.expires)
-    print_answer(options, made, made["token"])
+    daemon, name, tenant = client(options), typed(options.name), options.tenant and typed(options.tenant)
+    known = (one for one in daemon.tokens()["tokens"] if not one["expired"])
+    namesakes = [one for one in known if (one["name"], one["tenant"]) == (name, tenant)]
+    if options.if_needed and namesakes:
+        if not (same := [one for one in namesakes if one["role"] == options.role]):
+            text = f"the token {name} exists with the role {namesakes[0]['role']}: revoke it, or choose another name"
+            raise InUseError(text)
+        warn(f"already done: the token {name} exists, with the id {same[0]['id']}")
+        print_change(options, same[0], False)
+        return
+    made = daemon.add_token(options.name, options.role, options.tenant, options.expires)
+    others = [one["id"] for one in namesakes]
+    print_change(options, {**made, "same_name": others}, True, made["token"])
+    if others:
+        warn(f"this is a further token called {name}, beside {', '.join(others)}: --if-needed would have made none")
     if not options.json:
         warn(f"the token {made['id']} is not shown again: keep it in a file with mode 0600")
 
@@ -86,8 +103,27 @@ def _list(options: Namespace) -> None:
 
 
 def _revoke(options: Namespace) -> None:
-    revoked = client(options).revoke_token(options.token)
+    daemon = client(options)
+    revoked = daemon.revoke_token(_id_meant(daemon, typed(options.token), confirmed=options.if_needed))
     print_answer(options, revoked, f"the token {revoked['id']} is revoked on all hosts")
+
+
+def _id_meant(daemon: Client, text: str, *, confirmed: bool) -> str:
+    """Return the id of the token that has this id or name. A missing name is "already done" only if all hosts agree."""
+    from ringipam.features.tenants.tokens import ID, without_secrets
+
+    known = daemon.tokens()["tokens"]
+    ids = [one["id"] for one in known if one["id"] == text] or [one["id"] for one in known if one["name"] == text]
+    if not ids and (re.fullmatch(ID, text) or without_secrets(text) != text):
+        return text  # it may be revoked already, and the daemon explains a whole token
+    if not ids and confirmed:
+        ids = [one["id"] for one in daemon.tokens(confirmed=True)["tokens"] if one["name"] == text]
+    if ids[1:]:
+        raise RequestError(f"{len(ids)} tokens are called {text}: name one of the ids {', '.join(ids)}")
+    if not ids:
+        details = {"already_done": True} if confirmed else {}
+        raise NotFoundError(f"there is no token {text[:80]!r}: see `ringipam token list`", **details)
+    return ids[0]
 
 
 def _audit(options: Namespace) -> None:

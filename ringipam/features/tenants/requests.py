@@ -59,6 +59,7 @@ class SharedTokensReport(Report):
 
 class RevokedReport(Report):
     id: str
+    changed: Annotated[bool, about("false if it was revoked before.")] = True
 
 
 @served("POST /v1/tokens", "add_token", "admin", once=True, daemon=True, method=True)
@@ -92,6 +93,8 @@ class StoreToken(Request[SharedTokenReport], frozen=True):
 @served("GET /v1/tokens", "tokens", "admin")
 class ShowTokens(Request[SharedTokensReport], frozen=True):
     """List the shared tokens, without their secrets."""
+
+    confirmed: Annotated[bool, Outer("Fail with `not_ready` unless all hosts know the same tokens.")] = False
 
 
 @served("DELETE /v1/tokens/{id}", "revoke_token", "admin")

@@ -31,6 +31,7 @@ from ringipam.features.tenants.requests import (
 )
 from ringipam.features.tenants.tables import TENANT, Tenant, withheld
 from ringipam.features.tenants.tokens import Token, read_token
+from ringipam.model.names import names_text
 from ringipam.model.plan import Plan, read_table
 from ringipam.model.text import probably_meant
 from ringipam.model.times import time_text
@@ -50,6 +51,7 @@ class Tokens(Part):
         super().__init__(peer.state)
         self._peer = peer
         self._revoking: Waiting[None] = Waiting(peer.state)
+        self._showing: Waiting[None] = Waiting(peer.state)
         self._naming = self.timers.new(self._name_older_hosts, OLDER_MS)
         self.shared.on_news.append(self._note_news)
         peer.receipts.kinds.add(TOKEN)
@@ -115,11 +117,25 @@ class Tokens(Part):
             raise RequestError(f"no further token fits, as release 0.3 would drop shared documents: upgrade {hosts}")
 
     def _show(self, request: int, verb: ShowTokens) -> None:
+        if verb.confirmed:
+            self._showing.add(request, None)
+            self._peer.receipts.collect(TOKEN, (), partial(self._compared, request))
+        else:
+            self.effects.reply(request, self._tokens())
+
+    def _compared(self, request: int, found: Unconfirmed) -> None:
+        if hosts := sorted({*found.silent, *found.different}):
+            text = f"{names_text(hosts)} may know other tokens than this host: see `ringipam peers`, and try again"
+            self._showing.answer(request, NotReadyError(text, hosts=hosts))
+        else:
+            self._showing.answer(request, self._tokens())
+
+    def _tokens(self) -> SharedTokensReport:
         contents = self.shared.contents
         found = ((name, read_token(contents, name)) for name in contents if name.startswith(TOKEN))
         rows = [self._report(name.removeprefix(TOKEN), token) for name, token in found if token is not None]
         rows.sort(key=lambda row: (row.tenant or "", row.name, row.created, row.id))
-        self.effects.reply(request, SharedTokensReport(rows))
+        return SharedTokensReport(rows)
 
     def _report(self, token_id: str, token: Token) -> SharedTokenReport:
         times = _time(token.created), None if token.expires is None else _time(token.expires)
@@ -133,19 +149,19 @@ class Tokens(Part):
             if may_miss_revocations(self._peer):
                 raise NotReadyError(f"this host has not heard from the others yet, and knows no token {verb.id}")
             raise NotFoundError(f"this host knows no token {verb.id}: see `ringipam token list`")
-        if name in self.shared.contents:
+        if changed := name in self.shared.contents:
             self.shared.change({name: ""})
         self._revoking.add(request, None)
-        self._peer.receipts.collect(TOKEN, [name], partial(self._confirmed, request, verb.id))
+        self._peer.receipts.collect(TOKEN, [name], partial(self._confirmed, request, RevokedReport(verb.id, changed)))
 
-    def _confirmed(self, request: int, token_id: str, unconfirmed: Unconfirmed) -> None:
+    def _confirmed(self, request: int, revoked: RevokedReport, unconfirmed: Unconfirmed) -> None:
         # An older host accepts no shared token. After its upgrade, it compares documents before it accepts any.
         unconfirmed = unconfirmed._replace(older=())
         if unconfirmed.hosts:
-            text = f"the token {token_id} is revoked, but may still work on some hosts: {unconfirmed.reason()}"
+            text = f"the token {revoked.id} is revoked, but may still work on some hosts: {unconfirmed.reason()}"
             self._revoking.answer(request, NotReadyError(text, hosts=list(unconfirmed.hosts)))
         else:
-            self._revoking.answer(request, RevokedReport(token_id))
+            self._revoking.answer(request, revoked)
 
 
 class Tenants(Part):

@@ -17,9 +17,10 @@ from ringipam.terminal.arguments import (
     client,
     flag,
     view,
+    watching,
 )
 from ringipam.terminal.output import (
-    print_answer,
+    print_change,
     print_table,
 )
 
@@ -80,15 +81,21 @@ def _groups(found: dict[str, Any]) -> None:
 
 
 def _move(options: Namespace) -> None:
-    client(options).move(options.group, options.host)
+    def look() -> object:
+        return [one.get("moved_to") for one in daemon.groups()["groups"] if one["group"] == options.group]
+
+    daemon = client(options)
+    has_changed = watching(options, look)
+    daemon.move(options.group, options.host)
     where = f"moves to {options.host}" if options.host else "goes where it belongs"
-    print_answer(options, {}, f"{options.group} {where}")
+    print_change(options, {}, has_changed(), f"{options.group} {where}")
 
 
 def _drain(options: Namespace) -> None:
     daemon = client(options)
     here = daemon.status()["peer"]["name"]
     mine = {group["group"] for group in daemon.groups()["groups"] if group["host"] == here}
+    has_changed = watching(options, lambda: here in daemon.groups()["drained"])
     found = daemon.drain(not options.off)
     progress.waits_for(f"other hosts to take over {', '.join(sorted(mine))}")
     for _ in range(0 if options.off else round(LEAVE_S / LOOK_S)):
@@ -103,4 +110,4 @@ def _drain(options: Namespace) -> None:
     leave = "no virtual address is left on this host"
     if found["nowhere"]:
         leave = f"down now, as no other host can take over: {', '.join(found['nowhere'])} (`ringipam drain --off`)"
-    print_answer(options, found, "virtual addresses may come back" if options.off else leave)
+    print_change(options, found, has_changed(), "virtual addresses may come back" if options.off else leave)

@@ -87,6 +87,7 @@ class GroupReports(Part):
             others=sorted(set(able) - {host}),
             problems=self._problems(name, group),
             description=description_in(self.shared.contents, f"{GROUP_PREFIX}{name}"),
+            moved_to=self.shared.contents.get(f"{PINNED}{name}", ""),
         )
 
     def _problems(self, name: str, group: Group) -> dict[str, str]:

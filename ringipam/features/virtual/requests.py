@@ -22,6 +22,7 @@ class GroupReport(Report):
     others: Annotated[list[str], about("Hosts that could take it over.")]
     problems: Annotated[dict[str, str], about("Hosts that cannot have it now, or not all of it, and why.")]
     description: str = ""
+    moved_to: Annotated[str, about("The host that `ringipam move` has named; empty if none.")] = ""
 
 
 class VoterReport(Report):

@@ -120,6 +120,7 @@ def test_a_container_of_a_plain_docker_run_answers_ping_by_its_name_from_another
     h2.start_docker(is_plain=True)
     before = blocks(h2)
     assert (does(h2, "disconnect-docker")["released"], blocks(h2)) == (before, [])
+    assert does(h2, "disconnect-docker", "--if-needed") == {"changed": False}
     assert json.loads(h2.enter("cat", CONFIG)) == {}
     h2.end_docker()
     h2.start_docker(is_plain=True)

@@ -151,6 +151,7 @@ def test_fifty_containers_move_to_ringipam_and_back_without_a_restart(
     client.claim("printer", f"{freed}/26")
     assert len(run("hand-back", state).out.splitlines()) == 60, "also the gateway"
     assert run("hand-back", state).out == ""
+    assert json.loads(run("hand-back", state, "--json").out) == {"written": [], "changed": False}
     runtime.ipam["type"] = "host-local"
     daemon.stop()
 

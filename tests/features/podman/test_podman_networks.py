@@ -80,6 +80,7 @@ def test_containers_of_two_hosts_reach_each_other_and_a_host_leaves_only_without
         assert "first remove c2" in refuses(h2, "remove", "web")
         second("rm", "c2")
         assert does(h2, "remove", "web")["released"] == [other]
+        assert does(h2, "remove", "web", "--if-needed") == {"changed": False}
         assert second("network", "ls", "--quiet") == "podman"
         h2.cli("leave", "--yes")
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 from lab import RINGIPAM, assert_no_address_twice, run, until
+from support.repeating import twice
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
@@ -144,7 +145,7 @@ def test_a_pod_gets_other_addresses_after_kept_forget(pair: list[Node]) -> None:
     until("h2 knows of both", lambda: kept(two.machine).keys() >= set(before))
     assert re.search(rf"db/pg-1 +{before[0]} +ringipam +eth0 +in use on h1", run(*command, "list", *socket))
 
-    forgotten = json.loads(run(*command, "forget", "db/pg-1", "--json", *socket))["kept"]
+    forgotten = twice(run, *command, "forget", "db/pg-1", "--if-needed", *socket)["kept"]
     after = two.start("second", "db/pg-1")
 
     assert [row["address"] for row in forgotten] == before

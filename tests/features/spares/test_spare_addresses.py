@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 from lab import Host, Lab, entering, fill, leases_of, run, until
+from support.repeating import twice
 
 from ringipam.features.virtual.host import LEFTOVER_S
 from ringipam.kernel.addresses import FOREVER, SPARE, add_address, delete_address, present_addresses, put_address
@@ -167,7 +168,7 @@ def test_d9_an_address_of_a_stranger_is_left_alone_and_shown(site: Site) -> None
 def test_after_a_kill_a_flush_and_a_flapping_link_all_is_as_before(site: Site) -> None:
     host = site.lab.hosts[1]
     used = min(site.states(host))
-    host.cli("use", used)
+    twice(host.cli, "use", used)
     site.await_ready()
     before = site.states(host)
     assert before[used] == "active"
@@ -193,7 +194,7 @@ def test_after_a_kill_a_flush_and_a_flapping_link_all_is_as_before(site: Site) -
     host.launch(*site.lab.peers_of(host))
     until("they are configured again", lambda: on_interfaces(host) == before.keys())
     assert site.states(host) == before
-    host.cli("use", used, "--off")
+    twice(host.cli, "use", used, "--off")
 
 
 def test_an_address_that_gets_no_answer_is_not_ready_and_the_reason_is_shown(site: Site) -> None:

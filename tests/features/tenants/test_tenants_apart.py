@@ -227,7 +227,7 @@ def test_the_commands_about_tokens(cluster, capsys):
         assert token[-64:-48] not in error
     assert run("list", "--json")[1] == listed
 
-    assert json.loads(run("revoke", token_id, "--json")[1]) == {"id": token_id}
+    assert json.loads(run("revoke", token_id, "--json")[1]) == {"id": token_id, "changed": True}
     assert cluster.h2.ask("GET", "/v1/leases", token).status == 401
 
 

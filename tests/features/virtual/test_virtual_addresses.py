@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from clients import Clients
 from lab import RINGIPAM, Host, Lab, entering, run, until
+from support.repeating import twice
 
 from ringipam.features.virtual.collector import COLLECT_S
 from ringipam.kernel.addresses import add_address
@@ -135,7 +136,7 @@ def test_a_planned_move(site: Site) -> None:
     until("the other host can have it", lambda: not before.fails("move", "web", target.name)[0])
 
     until("it is on the chosen host", lambda: site.clients.host_of(WEB) == target.name)
-    before.cli("move", "web")
+    twice(before.cli, "move", "web")
 
 
 def test_a_client_follows_although_its_switch_drops_packets_to_everyone(site: Site) -> None:
