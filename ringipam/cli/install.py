@@ -7,7 +7,7 @@ from pathlib import Path
 
 from ringipam.model.address import parse_subnet
 from ringipam.model.cni_files import BIN_DIR, CONF_DIR
-from ringipam.model.config import default_data_dir, default_socket
+from ringipam.model.config import default_data_dir, default_socket, socket_path
 from ringipam.terminal.arguments import (
     JSON,
     Commands,
@@ -78,7 +78,7 @@ def _install(options: Namespace) -> None:
     from ringipam.runtimes.cni.program.installation import carry_out, plan
     from ringipam.runtimes.cni.program.obstacles import obstacles
 
-    socket = Path(options.socket) if options.socket is not None else default_socket()
+    socket = socket_path(options.socket) if options.socket is not None else default_socket()
     bin_dir, conf_dir = options.bin_dir.absolute(), options.conf_dir.absolute()
     planned = plan(
         bin_dir,

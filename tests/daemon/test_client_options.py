@@ -1,5 +1,6 @@
 """The options of both clients against a real daemon: tokens, addresses, and the filters of `leases`."""
 
+import json
 import pickle
 import re
 from pathlib import Path
@@ -12,6 +13,7 @@ import ringipam
 from ringipam import ArgumentTypeError, AsyncClient, Client, RequestError, RingIpamError, UnauthorizedError
 from ringipam.cli import main
 from ringipam.model.config import default_socket
+from ringipam.runtimes.cni.program import installation
 
 TOKEN = "a-token-that-does-all"
 DOCS = Path(__file__).parents[2] / "docs"
@@ -78,6 +80,16 @@ async def test_a_socket_can_be_a_url(served, scheme, monkeypatch, capsys):
     with Client() as client:
         assert client.status()["peer"]["name"] == "h1"
     assert default_socket() == served.socket, "`launch` would listen there"
+
+
+def test_cni_install_builds_the_path_of_a_url_into_the_plugin(served, tmp_path, capsys):
+    if not installation.COMPILED.exists():
+        pytest.skip("needs the compiled CNI program")
+    places = [f"--{name}-dir={tmp_path / name}" for name in ("bin", "conf", "cni")]
+
+    assert main(["cni", "install", "--dry-run", "--json", f"--socket=unix://{served.socket}", *places]) == 0
+
+    assert json.loads(capsys.readouterr().out)["socket"] == str(served.socket)
 
 
 def test_a_url_without_a_path_is_refused():
