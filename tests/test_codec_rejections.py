@@ -230,7 +230,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("payload", REFUSED.values(), ids=REFUSED.keys())
-def test_it_refuses(payload: bytes) -> None:
+def test_an_invalid_message_is_refused(payload: bytes) -> None:
     with pytest.raises(PeerError):
         decode(payload)
 
@@ -271,7 +271,7 @@ LEASE = ["L1", "c1", AT, 12, [BEGIN, 12], "container", "host1", 1_700_000_000, {
         (8, []),
     ],
 )
-def test_it_refuses_a_lease_that_cannot_be(at: int, value: object) -> None:
+def test_a_lease_that_cannot_be_is_refused(at: int, value: object) -> None:
     decode(with_body(LeasePage, 1, [LEASE], ""))
     spoiled = [*LEASE[:at], value, *LEASE[at + 1 :]]
 

@@ -48,7 +48,7 @@ def test_a_change_names_the_silent_members_at_once_and_its_advice_works(run, clu
 
 @pytest.mark.parametrize("command", CHANGES, ids=" ".join)
 @pytest.mark.parametrize(("time", "options", "waited"), [("20s", (), 30), ("90s", ("--timeout", "10"), 10)])
-def test_it_waits_for_a_short_silence_or_with_a_timeout(run, cluster, command, time, options, waited):
+def test_a_change_waits_for_a_short_silence_or_with_a_timeout(run, cluster, command, time, options, waited):
     lose(cluster, time, "host4", "host5")
     before = cluster.now
 

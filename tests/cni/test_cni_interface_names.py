@@ -7,7 +7,7 @@ from pathlib import Path
 from ringipam.runtimes.cni.netns import Kernel
 
 
-def test_such_a_name_hides_no_address_of_a_container(tmp_path: Path) -> None:
+def test_a_name_that_is_not_utf_8_hides_no_address_of_a_container(tmp_path: Path) -> None:
     task = tmp_path / "4514/task/4514"
     for directory in ("ns", "net"):
         (task / directory).mkdir(parents=True)

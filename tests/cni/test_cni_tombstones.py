@@ -92,7 +92,7 @@ async def test_what_is_not_finished_or_not_ours_is_not_touched(cni: Host) -> Non
 @pytest.mark.parametrize(
     "content", [b"", b"\0", b"garbage", b"x" * 200_000, "an ADD", "a directory", "a link", "a pipe"]
 )
-async def test_one_that_is_broken_is_put_away_and_told_of_once(
+async def test_a_broken_tombstone_is_put_away_and_logged_once(
     cni: Host, caplog: pytest.LogCaptureFixture, content: bytes | str
 ) -> None:
     """A broken tombstone is renamed and logged once, and blocks no ADD."""
@@ -118,7 +118,7 @@ async def test_one_that_is_broken_is_put_away_and_told_of_once(
     assert len(await cni.leases()) == 1
 
 
-async def test_one_that_cannot_be_read_for_want_of_descriptors_waits_until_there_are_some(
+async def test_a_tombstone_that_cannot_be_read_for_want_of_descriptors_waits_for_some(
     cni: Host, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await cni("ADD")
@@ -143,7 +143,7 @@ def raising(error: OSError) -> Callable[..., bytes]:
 
 
 @pytest.mark.root
-async def test_one_that_turns_up_late_takes_nothing_from_the_container_that_was_added_again_since(
+async def test_a_late_tombstone_takes_nothing_from_a_container_that_was_added_again(
     tmp_path: Path,
 ) -> None:
     """A tombstone that the daemon finds late does not release the address of a container that was added again."""

@@ -51,7 +51,7 @@ async def test_a_del_without_a_namespace_waits_for_the_veth(cni: Host, behind: s
 
 
 @pytest.mark.parametrize("is_replaced", [False, True])
-async def test_so_does_one_whose_namespace_has_left_its_path(
+async def test_a_del_whose_namespace_has_left_its_path_waits_for_the_veth(
     cni: Host, netns: Netns, behind: set[int], is_replaced: bool
 ) -> None:
     await add(cni, behind, netns.path)
@@ -63,19 +63,23 @@ async def test_so_does_one_whose_namespace_has_left_its_path(
     await assert_ends_with_the_veth(cni, behind)
 
 
-async def test_so_does_one_for_an_unknown_namespace_whose_path_is_gone(cni: Host, behind: set[int]) -> None:
+async def test_a_del_for_an_unknown_namespace_whose_path_is_gone_waits_for_the_veth(
+    cni: Host, behind: set[int]
+) -> None:
     await add(cni, behind, "/run/no-such-namespace")
     await cni("DEL", NETWORK, netns="/run/no-such-namespace")
     await assert_ends_with_the_veth(cni, behind)
 
 
-async def test_so_does_one_that_leaves_the_interface(cni: Host, netns: Netns, behind: set[int]) -> None:
+async def test_a_del_that_leaves_the_interface_waits_for_the_veth(cni: Host, netns: Netns, behind: set[int]) -> None:
     await add(cni, behind, netns.path)
     await cni("DEL", NETWORK, netns=netns.path, RINGIPAM_FAILED_ADD="1")
     await assert_ends_with_the_veth(cni, behind)
 
 
-async def test_so_does_a_stored_one_as_it_may_be_from_an_old_disk(cni: Host, netns: Netns, behind: set[int]) -> None:
+async def test_a_stored_del_waits_for_the_veth_as_it_may_be_from_an_old_disk(
+    cni: Host, netns: Netns, behind: set[int]
+) -> None:
     await add(cni, behind, netns.path)
     env = {"CNI_COMMAND": "DEL", "CNI_CONTAINERID": "c1", "CNI_IFNAME": "eth0", "CNI_NETNS": netns.path}
     await cni.plugin.replay(body(env, NETWORK))

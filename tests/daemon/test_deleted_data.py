@@ -64,7 +64,7 @@ def test_the_very_next_allocation_is_refused(daemon: Daemon, lose: Callable[[Pat
 
 @pytest.mark.usefixtures("unmounted")
 @pytest.mark.parametrize("lose", WAYS)
-def test_it_is_noticed_within_a_second_though_nobody_asks(daemon: Daemon, lose: Callable[[Path], None]) -> None:
+def test_lost_data_is_noticed_within_a_second_though_nobody_asks(daemon: Daemon, lose: Callable[[Path], None]) -> None:
     with daemon.start() as client:
         client.allocate("c")
 

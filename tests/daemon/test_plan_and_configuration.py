@@ -63,7 +63,7 @@ def test_apply_names_who_was_issued_an_address_that_it_keeps_for_devices(daemon:
     assert not run(daemon, "apply", "-", "--yes", stdin=excluding.replace("rack 1", "rack 2")).stderr
 
 
-def test_it_names_a_host_that_cannot_say_what_it_has_issued(daemon: Daemon, tmp_path: Path) -> None:
+def test_apply_names_a_host_that_cannot_say_what_it_has_issued(daemon: Daemon, tmp_path: Path) -> None:
     endpoint = f"127.0.0.1:{free_port()}"
     daemon.options = "--listen", endpoint
     other = Daemon(tmp_path / "h2", name="h2", options=("--listen", "127.0.0.1:0", "--init", "observer", endpoint))

@@ -38,7 +38,7 @@ def pings(namespace: str, address: str) -> bool:
     return False
 
 
-def test_it_gets_out_but_not_to_containers_of_docker_or_past_docker_user() -> None:
+def test_a_cni_container_gets_out_but_not_to_containers_of_docker_or_past_docker_user() -> None:
     with DockerLab(1) as lab:
         (host,) = lab.start("--iptables=true", "--ip-forward=true", "--ip-masq=true")
         host.docker("network", "create", "own")

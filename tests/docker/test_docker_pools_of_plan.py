@@ -47,7 +47,9 @@ async def test_a_pool_that_is_leased_as_a_block_is_refused(tmp_path: Path) -> No
         assert "lies in the block" in (await pool(docker, pool="pods"))["Err"]
 
 
-async def test_so_it_is_if_that_lease_is_still_being_restored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_pool_is_refused_while_its_lease_as_a_block_is_still_being_restored(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with plugin(tmp_path) as docker:
         await docker.node.apply({"pool": {"pods": {"cidr": "10.32.4.0/24"}}})
         await docker.node.allocate("net", pool="pods", block=24)

@@ -88,7 +88,7 @@ def test_a_host_that_is_back_before_its_removal_has_ended_is_not_removed(make_la
     assert assert_no_address_twice(lab.hosts) == 30
 
 
-def test_d1_two_operators_remove_the_owner_of_most_of_the_range_at_once_and_one_host_takes_over(
+def test_two_operators_remove_the_owner_of_most_of_the_range_at_once_and_one_host_takes_over(
     make_lab: Callable[..., Lab],
 ) -> None:
     lab = make_lab(3, "10.32.0.0/16")
@@ -168,7 +168,7 @@ def test_a_host_removed_while_it_was_cut_off_fences_itself_and_rejoins_with_its_
     until("the rings are equal", lambda: rings_equal(lab.hosts), 10)
 
 
-def test_d6_d7_a_live_host_is_removed_by_force_only_and_learns_of_it(make_lab: Callable[..., Lab]) -> None:
+def test_a_live_host_is_removed_by_force_only_and_learns_of_it(make_lab: Callable[..., Lab]) -> None:
     lab = three(make_lab, SMALL)
     h1, h2, h3 = lab.hosts
     h2.cli("release", "h2-c")  # h2 is now idle, and h3 still has a lease

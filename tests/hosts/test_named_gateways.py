@@ -12,7 +12,7 @@ from lab import Lab, leases_of, until
 pytestmark = pytest.mark.root
 
 
-def test_not_for_a_container_that_starts_while_its_host_joins(tmp_path: Path) -> None:
+def test_a_host_that_is_joining_takes_no_named_gateway_for_a_container_that_starts(tmp_path: Path) -> None:
     with Lab(tmp_path, 2, "10.32.0.0/24") as lab, ThreadPoolExecutor() as pool:
         member, newcomer = lab.hosts
         member.launch("--init", "alone")

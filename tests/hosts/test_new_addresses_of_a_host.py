@@ -13,7 +13,7 @@ from lab import Lab, run, until
 pytestmark = pytest.mark.root
 
 
-def test_not_to_the_first_container_behind_a_new_bridge(tmp_path: Path) -> None:
+def test_the_address_of_a_new_bridge_is_not_issued_to_the_first_container_behind_it(tmp_path: Path) -> None:
     """The daemon has just looked because of the bridge, and pauses before it looks again."""
     with Lab(tmp_path, 1, "10.32.0.0/24") as lab:
         (host,) = lab.hosts

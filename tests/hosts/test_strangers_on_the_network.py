@@ -408,7 +408,7 @@ def test_a_group_that_waits_for_its_interface_is_searched_for_there(lab: Lab) ->
     assert not has(host, "198.51.100.5")
 
 
-def test_they_are_searched_for_on_the_parent_of_a_macvlan_that_has_no_address(lab: Lab) -> None:
+def test_strangers_are_searched_for_on_the_parent_of_a_macvlan_that_has_no_address(lab: Lab) -> None:
     host, subnet = lab.hosts[0], "203.0.113.0/28"
     commands = f"link add wire up type veth peer wire netns {host.namespace}\naddress add 203.0.113.2/28 dev wire\n"
     run(*entering(lab.switch), "ip", "-batch", "-", input_text=commands)

@@ -56,7 +56,7 @@ def test_a_search_fails_instead_of_finding_nothing(search) -> None:
 
 
 @pytest.mark.feature("by_routes")
-def test_so_does_one_for_routes() -> None:
+def test_a_search_for_routes_fails_instead_of_finding_nothing() -> None:
     from ringipam.features.by_routes.table import is_routed, routed
 
     assert_fails(lambda: routed([parse_address("10.1.2.3")]))

@@ -70,7 +70,7 @@ def test_routes_that_a_routing_daemon_brings_from_other_hosts_cause_no_warning(f
     assert find(Config("10.64.0.0/12", routes="export")) == []
 
 
-def test_nor_does_one_of_ours_that_it_brings_back(find: Find) -> None:
+def test_a_route_of_ours_that_a_routing_daemon_brings_back_causes_no_warning(find: Find) -> None:
     assert find(Config("10.96.0.0/12")) == []
 
 

@@ -64,7 +64,7 @@ async def test_a_relative_data_directory_outlasts_a_chdir(tmp_path: Path, monkey
         assert await node.allocate_all("c1", BOTH) == await node.leases()
 
 
-def test_so_does_the_path_of_a_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_relative_path_of_a_password_outlasts_a_chdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
     assert config(tmp_path, password_file="password").password_file == tmp_path / "password"

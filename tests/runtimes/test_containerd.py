@@ -185,7 +185,9 @@ def test_an_address_stays_leased_while_its_namespace_is_mounted(alone: Container
     held_is(alone, {})
 
 
-def test_also_if_that_was_mounted_after_the_start(alone: Containerd) -> None:
+def test_an_address_stays_leased_while_a_namespace_is_mounted_that_was_mounted_after_the_start(
+    alone: Containerd,
+) -> None:
     address = alone.run("c")
     alone.machine.run("ip", "netns", "attach", "c", alone("tasks", "ls").splitlines()[1].split()[1])
     try:

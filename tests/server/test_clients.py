@@ -269,7 +269,9 @@ async def test_a_cancelled_call_is_withdrawn_and_the_next_one_gets_its_own_answe
         assert [type(verb) for verb in served.withdrawn] == [Allocate]
 
 
-async def test_it_is_also_withdrawn_if_a_forked_process_has_the_connection(served: FakeNode, tmp_path: Path) -> None:
+async def test_a_cancelled_call_is_withdrawn_although_a_forked_process_has_the_connection(
+    served: FakeNode, tmp_path: Path
+) -> None:
     async with AsyncClient(tmp_path / "s") as client:
         await client.lookup("c1")
         with socket.socket(fileno=os.dup(client._idle[0][0].socket.fileno())), trio.fail_after(10):

@@ -33,7 +33,7 @@ def test_what_is_left_fails_and_does_not_without_any_one_item(items: list[int], 
 
 
 @given(ITEMS, st.integers(0, 30))
-def test_it_need_not_be_that_more_fails_too(items: list[int], count: int) -> None:
+def test_the_result_is_minimal_even_if_a_superset_of_what_fails_passes(items: list[int], count: int) -> None:
     def fails(parts: Parts) -> bool:
         return len(parts) % 3 == count % 3
 

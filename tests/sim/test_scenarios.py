@@ -16,7 +16,7 @@ from sim.runs.scenarios import SCENARIOS, Scenario, play
     "scenario",
     [pytest.param(s, id=s.name, marks=[pytest.mark.slow] if s.slow else []) for s in SCENARIOS],
 )
-def test_it_ends_well(scenario: Scenario) -> None:
+def test_a_scenario_ends_well(scenario: Scenario) -> None:
     outcome = play(scenario)
 
     assert outcome.leased > 0

@@ -382,7 +382,7 @@ def test_a_resolution_keeps_a_claim_whose_holder_has_an_earlier_lease_from_an_ol
     assert kept_after_take_and_reconcile(world, first) == [first.at]
 
 
-def test_and_one_whose_holder_has_got_the_address_again_from_an_old_disk() -> None:
+def test_a_resolution_keeps_a_claim_whose_holder_has_got_the_address_again_from_an_old_disk() -> None:
     world = world_of(hosts=3, checked=False)
     host, earlier = world.hosts["h1"], world.hosts["h1"].disk.read()
     first = leased(answer(world, "h1", Allocate("db", None, 5_000)))

@@ -25,7 +25,7 @@ def in_conflict(held: Possession, start: int, end: int) -> list[Range]:
     return list(merged(sorted(Range(*span) for span in held.conflicts)))
 
 
-def test_it_ends_with_the_range_on_a_host_that_knows_no_owners_yet() -> None:
+def test_a_wide_conflict_ends_with_the_range_on_a_host_that_knows_no_owners_yet() -> None:
     """A host that comes from another ring can hear of the users before it hears of the owners."""
     world = World(address_range=str(WHOLE), checked=False)
     world.run_for(1_000)
@@ -35,7 +35,7 @@ def test_it_ends_with_the_range_on_a_host_that_knows_no_owners_yet() -> None:
     assert in_conflict(held, WHOLE.start + 5, WHOLE.start + 6) == [WHOLE.range]
 
 
-def test_it_covers_a_block_whose_addresses_have_two_owners() -> None:
+def test_a_wide_conflict_covers_a_block_whose_addresses_have_two_owners() -> None:
     world = World(address_range=str(WHOLE), checked=False)
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     held = world.hosts["h1"].peer.state.possession

@@ -145,7 +145,7 @@ def test_a_block_that_is_chosen_does_not_cover_the_default_subnet() -> None:
     assert leased(answer(world, "h1", Allocate("c1", None, 5_000))).at not in Range(*block.span)
 
 
-def test_nor_does_one_that_would_be_the_whole_range() -> None:
+def test_no_block_is_chosen_that_would_be_the_whole_range_around_the_default_subnet() -> None:
     world = with_default_subnet(parse_cidr("10.0.0.0/28"))
 
     assert isinstance(answer(world, "h1", AllocateBlock("network", 24, None, 5_000)), NoSpaceError)

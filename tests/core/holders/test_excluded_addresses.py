@@ -40,7 +40,7 @@ def removed() -> World:
 @pytest.mark.parametrize(
     "verb", [ClaimAddress("c1", ADDRESS, 24, 5_000, is_new=True), AllocateBlock("net", 30, EXCLUDED, 5_000)]
 )
-def test_nothing_begins_to_use_it_while_the_removed_machine_may(verb: Verb) -> None:
+def test_nothing_begins_to_use_an_excluded_address_while_the_removed_machine_may(verb: Verb) -> None:
     world = removed()
     world.run_for(35_000)
     assert not isinstance(answer(world, "h1", verb), Leased)
@@ -49,7 +49,7 @@ def test_nothing_begins_to_use_it_while_the_removed_machine_may(verb: Verb) -> N
     leased(answer(world, "h1", verb))
 
 
-def test_it_is_not_issued_after_a_restart_during_that_time() -> None:
+def test_an_excluded_address_of_a_removed_machine_is_not_issued_after_a_restart() -> None:
     world = removed()
     restart_all(world)
     world.run_for(OFFERED_MS + 15_000)

@@ -45,7 +45,7 @@ def test_no_other_file_decides_about_use_or_freedom_of_an_address(name: str) -> 
     assert name in READERS or list(decisions((ROOT / name).read_text())) == []
 
 
-def test_such_decisions_are_found() -> None:
+def test_a_decision_about_the_use_of_an_address_is_found() -> None:
     found = " ".join(decisions((ROOT / DECIDES).read_text()))
 
     for owner, methods in CHANGES.items():

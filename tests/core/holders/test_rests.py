@@ -34,7 +34,7 @@ def restart(world: World, host: str) -> None:
 
 
 @pytest.mark.parametrize("restarts", [False, True], ids=["", "after a restart"])
-def test_it_goes_on_when_a_third_host_reports_the_address_and_releases_it(restarts: bool) -> None:
+def test_a_rest_goes_on_when_a_third_host_reports_the_address_and_releases_it(restarts: bool) -> None:
     """h3 and then h2 were removed by mistake, each with a container at the address. Only h3 comes back."""
     world = world_of(address_range="10.0.0.0/27", checked=False)
     [lease] = allocate(world, "h3", ["first"])
@@ -78,7 +78,7 @@ def test_an_excluded_address_rests_after_a_takeover(asker: str, restarts: bool) 
     leased(answer(world, asker, ClaimAddress("next", address, 27, 5_000, is_new=True)))
 
 
-def test_it_ends_although_two_hosts_take_the_address_from_each_other() -> None:
+def test_a_rest_ends_although_two_hosts_take_the_address_from_each_other() -> None:
     world = world_of(address_range="10.0.0.0/27", checked=False)
     [lease] = allocate(world, "h2", ["first"])
     remove_while_running(world, "h2")
@@ -165,13 +165,13 @@ def with_exclusion_after_a_takeover() -> tuple[World, int]:
     return world, first
 
 
-def test_it_goes_on_for_an_address_that_is_excluded_at_a_restart() -> None:
+def test_a_rest_goes_on_for_an_address_that_is_excluded_at_a_restart() -> None:
     world, first = with_exclusion_after_a_takeover()
 
     assert not isinstance(answer(world, "h1", ClaimAddress("next", first, 27, 1_000, is_new=True)), Leased)
 
 
-def test_once_it_has_ended_no_restart_brings_it_back() -> None:
+def test_no_restart_brings_back_a_rest_that_has_ended() -> None:
     world, first = with_exclusion_after_a_takeover()
     world.run_for(60_000)
 
@@ -201,7 +201,9 @@ def test_a_host_asks_for_free_addresses_before_it_issues_a_resting_one() -> None
 
 @pytest.mark.parametrize("has_failed", [False, True])
 @pytest.mark.parametrize("with_free", range(3))
-def test_it_gets_them_although_other_owners_have_none_or_have_just_failed(with_free: int, has_failed: bool) -> None:
+def test_a_host_gets_free_addresses_although_other_owners_have_none_or_have_just_failed(
+    with_free: int, has_failed: bool
+) -> None:
     """Each of the others owns four or five addresses of the subnet, and only one has released them."""
     world, host = with_a_released_claim()
     others = sorted(world.hosts.keys() - {host})
@@ -239,7 +241,7 @@ def test_requests_that_come_together_ask_again_when_the_first_has_used_up_the_gr
 
 
 @pytest.mark.parametrize("timeout_ms", [100, 5_000])
-def test_it_issues_the_resting_one_in_time_if_nobody_answers(timeout_ms: int) -> None:
+def test_a_host_issues_a_resting_address_in_time_if_nobody_answers(timeout_ms: int) -> None:
     world, host = with_a_released_claim()
     for other in world.hosts.keys() - {host}:
         world.cut(host, other)

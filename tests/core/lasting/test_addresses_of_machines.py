@@ -39,7 +39,7 @@ def test_the_next_machine_gets_another_address() -> None:
 
 
 @pytest.mark.parametrize("runtime", ["cni", "docker"])
-def test_no_host_takes_it_as_a_named_gateway(runtime: str) -> None:
+def test_no_host_takes_the_address_of_a_removed_machine_as_a_named_gateway(runtime: str) -> None:
     world, lease = removed()
     world.run_for(5_000)
     claim = ClaimAddress(gateway_id(lease.block), lease.at, lease.prefix_len, 5_000)
@@ -51,7 +51,7 @@ def test_no_host_takes_it_as_a_named_gateway(runtime: str) -> None:
 
 
 @pytest.mark.parametrize("knows", [True, False])
-def test_nor_does_a_host_that_has_started_after_the_pool_was_removed(knows: bool) -> None:
+def test_a_host_that_started_after_the_pool_was_removed_takes_no_resting_address_as_a_gateway(knows: bool) -> None:
     """If it never knew that the pool had DHCP, the owner of the address knows better."""
     world = begin(1).world
     world.run_for(20_000)
@@ -85,7 +85,7 @@ def test_a_host_that_rejoins_remembers_which_pools_had_dhcp() -> None:
     assert SPAN.start in world.hosts["h3"].peer.state.pools.had_dhcp
 
 
-def test_it_rests_anew_after_a_restart() -> None:
+def test_the_address_of_a_removed_machine_rests_anew_after_a_restart() -> None:
     """The clock may have been wrong, so nobody knows how much time has passed."""
     world, lease = removed()
     world.run_for(OFFERED_MS - 30_000)
@@ -108,7 +108,7 @@ def test_a_rest_that_has_ended_does_not_begin_again() -> None:
     assert next_address(world, "h1") == lease.at
 
 
-def test_it_rests_with_a_new_owner_too() -> None:
+def test_the_address_of_a_removed_machine_rests_with_a_new_owner() -> None:
     world, lease = removed()
     owner = world.hosts[world.owner_of(str(lease.address))]
     world.orders.kill(owner)
@@ -124,7 +124,7 @@ def test_it_rests_with_a_new_owner_too() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_it_rests_with_a_host_that_has_joined_since(seed: int) -> None:
+def test_the_address_of_a_removed_machine_rests_with_a_host_that_has_joined_since(seed: int) -> None:
     """That host can learn of the removal before it learns that the pool has DHCP."""
     world, lease = removed()
     name = f"new{seed}"
@@ -142,7 +142,7 @@ def test_it_rests_with_a_host_that_has_joined_since(seed: int) -> None:
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
 
 
-def test_it_rests_with_a_newcomer_that_learns_of_the_plan_first_and_the_pool_has_gone() -> None:
+def test_an_address_rests_with_a_newcomer_that_learns_of_the_plan_first_and_the_pool_has_gone() -> None:
     world, lease = removed()
     apply(world, "h1")
     world.network.unsaid = frozenset([StoreLasting])
@@ -194,7 +194,7 @@ def test_of_machines_with_its_name_only_the_same_hardware_claims_it_at_once(mac:
 
 
 @pytest.mark.parametrize("seed", [7, 8, 9])
-def test_it_rests_with_a_host_that_has_never_heard_of_the_machine(seed: int) -> None:
+def test_an_address_rests_with_a_host_that_has_never_heard_of_its_machine(seed: int) -> None:
     """A claim waits for the end of a partition. The grant of the address is faster than anti-entropy."""
     world = begin(seed).world
     world.run_for(20_000)
@@ -235,7 +235,7 @@ def test_a_request_that_fails_does_not_end_the_lease_that_another_one_was_told(s
 
 @pytest.mark.feature("importing")
 @pytest.mark.parametrize("seed", [3, 7])
-def test_it_rests_also_inside_a_range_that_an_import_has_got_after_a_partition(seed: int) -> None:
+def test_an_address_rests_inside_a_range_that_an_import_has_got_after_a_partition(seed: int) -> None:
     world = begin(seed).world
     world.run_for(20_000)
     world.network.cut_between(["h1", "h2"], ["h3", "h4"])
@@ -263,7 +263,7 @@ def test_a_machine_without_a_known_mac_address_does_not_claim_it_at_once() -> No
     assert isinstance(claimed, InUseError)
 
 
-def test_it_rests_with_a_host_that_learns_of_the_removal_after_it_has_got_the_address() -> None:
+def test_an_address_rests_with_a_host_that_gets_it_before_it_learns_of_the_removal() -> None:
     """The grant is lost with the link, and gossip brings the ring before the leases."""
     world = begin(1).world
     world.run_for(20_000)

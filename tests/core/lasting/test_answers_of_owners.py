@@ -43,7 +43,7 @@ def test_a_host_with_an_old_disk_does_not_confirm_a_released_address(world: Worl
     assert not isinstance(answer(world, "h3", ANN), Leased)
 
 
-def test_nor_is_it_given_the_answer_to_a_forgotten_question(world: World) -> None:
+def test_a_host_with_an_old_disk_is_not_given_the_answer_to_a_forgotten_question(world: World) -> None:
     address = leased(answer(world, "h1", ANN)).at
     forget_a_question(world)
     world.restart("h3")

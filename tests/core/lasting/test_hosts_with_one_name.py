@@ -37,7 +37,7 @@ def test_a_container_does_not_get_the_address_of_a_device_of_a_host_with_the_sam
     assert leased(answer(namesakes(), "h3", Allocate("db", None, 5_000))).at != DEVICE.address
 
 
-def test_nor_does_its_release_end_that_device() -> None:
+def test_a_release_does_not_end_the_device_of_a_host_with_the_same_name() -> None:
     world = namesakes()
 
     answer(world, "h3", Release("db"))
@@ -45,7 +45,7 @@ def test_nor_does_its_release_end_that_device() -> None:
     assert not isinstance(answer(world, "h1", ClaimAddress("other", DEVICE.address, 24, 5_000)), Leased)
 
 
-def test_nor_does_a_host_take_the_gateway_that_one_with_the_same_name_has_chosen() -> None:
+def test_a_host_does_not_take_the_gateway_that_a_host_with_the_same_name_has_chosen() -> None:
     world = namesakes()
     verb = Allocate(gateway_id(world.address_range), None, 5_000, STATIC, {VIA: "cni"})
     gateway = leased(answer(world, "h2", verb))
@@ -54,7 +54,7 @@ def test_nor_does_a_host_take_the_gateway_that_one_with_the_same_name_has_chosen
     assert not isinstance(answer(world, "h2", CheckGateway(gateway.at)), InUseError)
 
 
-def test_nor_can_it_claim_an_address_which_that_one_has_by_itself() -> None:
+def test_a_host_cannot_claim_the_own_address_of_a_host_with_the_same_name() -> None:
     world, claim = namesakes(), ClaimAddress("user:bob", ip("10.0.0.9"), 24, 5_000)
     answer(world, "h2", LookAround((), (), {claim.address: OWN}, {}))
     world.run_for(7_000)

@@ -52,7 +52,7 @@ def test_a_user_gets_the_same_address_from_every_host() -> None:
     assert {address_of(world, host) for host in world.hosts} == {lease}
 
 
-def test_it_keeps_the_address_when_its_host_is_lost_and_removed() -> None:
+def test_a_user_keeps_the_address_when_its_host_is_lost_and_removed() -> None:
     world = world_of()
     lease = address_of(world, "h1")
 
@@ -65,7 +65,7 @@ def test_it_keeps_the_address_when_its_host_is_lost_and_removed() -> None:
     assert isinstance(answer(world, "h4", ClaimAddress("other", lease.at, 24, 5_000)), InUseError)
 
 
-def test_it_keeps_the_address_when_its_host_leaves() -> None:
+def test_a_user_keeps_the_address_when_its_host_leaves() -> None:
     world = world_of()
     lease = address_of(world, "h1")
 

@@ -41,7 +41,7 @@ def rejoin_while_h2_is_cut_off(world: World) -> None:
 
 
 @pytest.mark.parametrize("repeated", [(), (Connect("h2:6783"),), (Rejoin(),)], ids=["", "connect", "rejoin"])
-def test_it_waits_for_the_ring_of_the_latest_connect(repeated: tuple[Verb, ...]) -> None:
+def test_a_moving_host_waits_for_the_ring_of_the_latest_connect(repeated: tuple[Verb, ...]) -> None:
     world = three_rings("h3")
     answer(world, "h1", Connect("h3:6783"))
     rejoin_while_h2_is_cut_off(world)
@@ -71,7 +71,7 @@ def test_a_later_connect_names_another_ring_if_that_one_is_gone(restarts: bool) 
     assert ring_of(world, "h1") == ring_of(world, "h3")
 
 
-def test_without_connect_it_does_not_guess() -> None:
+def test_without_connect_a_host_does_not_guess_its_next_ring() -> None:
     world = three_rings("h2", "h3")
     before = ring_of(world, "h1")
 
@@ -82,7 +82,7 @@ def test_without_connect_it_does_not_guess() -> None:
     assert ring_of(world, "h1") == before
 
 
-def test_it_stays_while_the_named_host_does_not_answer() -> None:
+def test_a_host_stays_in_its_ring_while_the_named_host_does_not_answer() -> None:
     world = three_rings("h3")
     world.cut("h1", "h2")
     answer(world, "h1", Connect("h2:6783"))
@@ -113,7 +113,7 @@ def test_the_same_steps_move_no_host_out_of_the_ring_that_stays(host: str) -> No
     assert ring_of(world, "h1") == ring_of(world, "h2") == stays
 
 
-def test_nor_does_a_repeated_rejoin() -> None:
+def test_a_repeated_rejoin_moves_no_host_out_of_the_ring_that_stays() -> None:
     world = three_rings()
     answer(world, "h3", Connect("h2:6783"))
     move(world, "h2", "h1")
@@ -143,7 +143,7 @@ def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> Non
 
 
 @pytest.mark.parametrize("reboots", [False, True])
-def test_it_keeps_the_conflicting_lease_of_a_user_again_when_it_comes_a_second_time(reboots: bool) -> None:
+def test_a_host_that_comes_a_second_time_keeps_the_conflicting_lease_of_a_user_again(reboots: bool) -> None:
     """After a reboot no replica brings it back. It leaves before all members have confirmed its data."""
     world, ann = two_rings()
     world.run_for(3_000)
@@ -167,7 +167,9 @@ def test_it_keeps_the_conflicting_lease_of_a_user_again_when_it_comes_a_second_t
 
 
 @pytest.mark.parametrize(("knows_a_member", "restarts"), [(True, 0), (True, 3), (False, 0)])
-def test_it_gets_back_what_its_disk_had_lost_unnoticed_before_it_left(knows_a_member: bool, restarts: int) -> None:
+def test_a_host_that_comes_back_gets_what_its_disk_had_lost_unnoticed_before_it_left(
+    knows_a_member: bool, restarts: int
+) -> None:
     world = three_rings()
     earlier = world.hosts["h2"].disk.read()
     move(world, "h1", "h2")
@@ -192,7 +194,7 @@ def test_it_gets_back_what_its_disk_had_lost_unnoticed_before_it_left(knows_a_me
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_but_none_that_has_ended_although_a_member_was_silent_when_it_left(restarts: bool) -> None:
+def test_a_host_that_comes_back_gets_no_ended_lease_although_a_member_was_silent_when_it_left(restarts: bool) -> None:
     world = three_rings()
     move(world, "h2", "h1")
     leased(answer(world, "h2", Allocate("web", None, 5_000)))

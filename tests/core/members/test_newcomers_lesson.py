@@ -48,7 +48,7 @@ def test_a_newcomer_asks_one_neighbour_for_the_ring_and_no_other_meanwhile() -> 
     assert asks(solo, B)
 
 
-def test_it_turns_to_another_when_the_one_that_was_asked_is_silent() -> None:
+def test_a_newcomer_turns_to_another_neighbour_when_the_first_is_silent() -> None:
     solo = newcomer()
 
     assert asks(solo, B)
@@ -57,7 +57,7 @@ def test_it_turns_to_another_when_the_one_that_was_asked_is_silent() -> None:
     assert asks(solo, C)
 
 
-def test_it_turns_to_another_when_the_link_to_the_one_that_was_asked_is_gone() -> None:
+def test_a_newcomer_turns_to_another_neighbour_when_the_link_to_the_first_is_gone() -> None:
     solo = newcomer()
 
     assert asks(solo, B)

@@ -111,7 +111,7 @@ def test_a_flapping_member_that_has_a_group_is_suspected_at_once() -> None:
     assert health(solo) is Health.SUSPECT
 
 
-def test_so_is_one_that_is_next_to_take_a_group() -> None:
+def test_a_flapping_member_that_is_next_to_take_a_group_is_suspected_at_once() -> None:
     solo = with_silent_neighbour()
     flap(solo)
     solo.peer.state.members.is_next_for_a_group = B.__eq__

@@ -68,7 +68,7 @@ def test_the_option_in_a_running_ring_changes_nothing_and_warns() -> None:
     assert "nothing between containers is encrypted: run `ringipam tunnels on`" in warnings(world, "h1")
 
 
-def test_they_are_on_once_all_hosts_with_routes_have_shaken_hands_and_off_on_request() -> None:
+def test_tunnels_are_on_once_all_hosts_with_routes_have_shaken_hands_and_off_on_request() -> None:
     world = ring(h3={"routes": "off"})
 
     answer = switch_on(world, h1={}, h2={})

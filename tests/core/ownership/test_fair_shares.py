@@ -59,13 +59,13 @@ def test_a_host_that_joins_gets_one_aligned_block(address_range: str, founders: 
     assert (share.size, share.start % size) == (size, 0)
 
 
-def test_it_gets_one_of_each_range_and_only_a_few_addresses_of_a_small_one() -> None:
+def test_a_host_that_joins_gets_a_block_of_each_range_and_only_a_few_addresses_of_a_small_range() -> None:
     world = founded(["10.0.0.0/24", "10.32.0.0/12", "fd00::/64"])
 
     assert sizes(world, join(world)) == [16, 4_096, 4_096]
 
 
-def test_it_starts_its_containers_while_it_is_cut_off() -> None:
+def test_a_host_that_has_joined_starts_its_containers_while_it_is_cut_off() -> None:
     world = founded("10.0.0.0/16")
     name = join(world)
     cut_off(world, name)

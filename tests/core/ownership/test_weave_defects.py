@@ -28,12 +28,12 @@ from sim.world.cluster import Request, World
 @pytest.mark.parametrize(
     ("held", "incoming"),
     [
-        ("10.0.0.200", (segment("10.0.0.0", 128, 9, ME, ME), segment("10.0.0.128", 128, 5, B, B))),  # a newer token
-        ("10.0.0.5", (segment("10.0.0.0", 128, 5, B, B), segment("10.0.0.128", 128, 9, ME, ME))),  # at the start
-        ("10.0.0.200", (segment("10.0.0.128", 128, 5, B, B),)),  # at the end
-        ("10.0.0.200", (segment("10.0.0.128", 117, 5, B, B), segment("10.0.0.245", 11, 9, ME, ME))),  # a later token
+        ("10.0.0.200", (segment("10.0.0.0", 128, 9, ME, ME), segment("10.0.0.128", 128, 5, B, B))),
+        ("10.0.0.5", (segment("10.0.0.0", 128, 5, B, B), segment("10.0.0.128", 128, 9, ME, ME))),
+        ("10.0.0.200", (segment("10.0.0.128", 128, 5, B, B),)),
+        ("10.0.0.200", (segment("10.0.0.128", 117, 5, B, B), segment("10.0.0.245", 11, 9, ME, ME))),
     ],
-    ids=["D3", "D4", "D5", "D5-with-a-later-token"],
+    ids=["a-newer-token", "at-the-start", "at-the-end", "a-later-token"],
 )
 def test_a_range_with_a_live_lease_is_never_given_away_in_silence(held: str, incoming: tuple[Segment, ...]) -> None:
     solo = Solo("10.0.0.0/24")
@@ -75,7 +75,7 @@ def test_an_older_claim_over_our_range_changes_nothing() -> None:
     assert conflicts(solo) == []
 
 
-def test_d8_a_lease_outside_what_the_stored_ring_gives_us_is_reported_not_forgotten() -> None:
+def test_a_lease_outside_what_the_stored_ring_gives_us_is_reported_not_forgotten() -> None:
     solo = Solo("10.0.0.0/24")
     lease = solo.allocate("c1")
     moved = Claim(0, 7, B, ME)
@@ -93,7 +93,7 @@ def test_d8_a_lease_outside_what_the_stored_ring_gives_us_is_reported_not_forgot
     assert solo.answer(Leases("c1")) == LeaseList((lease,))
 
 
-def test_d8_ring_and_lease_change_of_one_decision_are_one_record() -> None:
+def test_ring_and_lease_change_of_one_decision_are_one_record() -> None:
     """Weave stored them separately, so that after a crash in between only one of them was left."""
     solo = Solo("10.0.0.0/28", init="observer")
     solo.link(B, cluster="thering")
@@ -108,7 +108,7 @@ def test_d8_ring_and_lease_change_of_one_decision_are_one_record() -> None:
     assert DropLease.__name__ not in kinds
 
 
-def test_d9_figures_of_free_space_are_hints_and_never_a_reason_to_reject_a_peer() -> None:
+def test_figures_of_free_space_are_hints_and_never_a_reason_to_reject_a_peer() -> None:
     solo = Solo("10.0.0.0/24")
     solo.link(B)
 
@@ -122,7 +122,7 @@ def test_d9_figures_of_free_space_are_hints_and_never_a_reason_to_reject_a_peer(
 
 
 @pytest.mark.parametrize("other", ["a.00000000aaaa", "z.000000000000"], ids=["ours-wins", "theirs-wins"])
-def test_d1_two_owners_under_one_stamp_are_a_conflict_whichever_wins(other: str) -> None:
+def test_two_owners_under_one_stamp_are_a_conflict_whichever_wins(other: str) -> None:
     solo = Solo("10.0.0.0/24")
     solo.link(B)
 
@@ -187,7 +187,7 @@ def owned(world: World, name: str) -> int:
     return sum(owned.size for owned in possessed(world, name))
 
 
-def test_d1_two_removals_of_one_peer_from_two_hosts_at_once_give_its_range_to_one_of_them() -> None:
+def test_two_removals_of_one_peer_from_two_hosts_at_once_give_its_range_to_one_of_them() -> None:
     """In weave, each of the two hosts became the owner, and both issued the same addresses."""
     world = ring_of(3)
     before = owned(world, "h1") + owned(world, "h2")
@@ -205,7 +205,7 @@ def test_d1_two_removals_of_one_peer_from_two_hosts_at_once_give_its_range_to_on
     assert in_doubt(world, "h1") == in_doubt(world, "h2") == set()
 
 
-def test_d6_a_live_idle_peer_that_is_removed_by_force_stands_it_and_fences_itself() -> None:
+def test_a_live_idle_peer_that_is_removed_by_force_stands_it_and_fences_itself() -> None:
     """In weave, the removed peer crashed."""
     world = ring_of(3, checked=False)
     cut_off(world, "h3")
@@ -224,7 +224,7 @@ def test_d6_a_live_idle_peer_that_is_removed_by_force_stands_it_and_fences_itsel
     assert in_doubt(world, "h1") == in_doubt(world, "h2") == set()
 
 
-def test_d7_a_live_busy_peer_that_is_removed_by_force_goes_on_serving_and_both_sides_list_what_is_in_doubt() -> None:
+def test_a_live_busy_peer_that_is_removed_by_force_goes_on_serving_and_both_sides_list_what_is_in_doubt() -> None:
     """In weave, the removed peer refused all updates for ever, while another issued the same addresses."""
     world = ring_of(3, checked=False)
     cut_off(world, "h3")
@@ -284,7 +284,7 @@ def test_none_of_many_leases_of_a_live_host_that_was_removed_is_issued_by_its_ne
         assert not [at for at in held if owned.count(at, at + 1)]
 
 
-def test_d7_a_live_peer_is_not_removed_without_force() -> None:
+def test_a_live_peer_is_not_removed_without_force() -> None:
     world = ring_of(3)
 
     request = remove(world, "h1", "h3")
@@ -296,7 +296,7 @@ def test_d7_a_live_peer_is_not_removed_without_force() -> None:
     assert sum(owned(world, name) for name in world.hosts) == 256
 
 
-def test_d7_a_peer_that_is_linked_to_some_member_is_not_removed_without_force() -> None:
+def test_a_peer_that_is_linked_to_some_member_is_not_removed_without_force() -> None:
     """Only the operator's host has no link with it."""
     world = ring_of(3)
     world.cut("h1", "h3")

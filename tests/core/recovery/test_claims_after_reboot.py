@@ -22,7 +22,7 @@ from sim.world.cluster import World
 
 @pytest.mark.parametrize("accident", [lost, put_back])
 @pytest.mark.parametrize("remover", ["h1", "h2"])
-def test_nobody_else_gets_their_addresses(accident, remover: str) -> None:
+def test_nobody_else_gets_the_addresses_of_lost_claims(accident, remover: str) -> None:
     world = world_of(3)
     former, made = rebooted(world, accident)
     assert not on_h2(world)
@@ -52,7 +52,7 @@ def test_a_claim_that_waits_already_does_not_come_first(remover: str) -> None:
     assert "in use by printer" in str(request.answer)
 
 
-def test_they_come_back_after_a_restart_and_only_once() -> None:
+def test_lost_claims_come_back_after_a_restart_and_only_once() -> None:
     world = world_of(3)
     former, _ = rebooted(world)
     for step in (lambda: remove(world, "h1", former), lambda: answer(world, "h2", Release("printer")), lambda: None):
@@ -65,7 +65,7 @@ def test_they_come_back_after_a_restart_and_only_once() -> None:
 
 
 @pytest.mark.parametrize("accident", [lost, put_back])
-def test_they_come_back_after_a_second_loss(accident) -> None:
+def test_lost_claims_come_back_after_a_second_loss(accident) -> None:
     world = world_of(3)
     first, made = rebooted(world)
     second, later = rebooted(world, accident, lambda world: claim(world, "scanner"))
@@ -131,7 +131,7 @@ def test_a_holder_that_has_asked_again_goes_on_to_get_its_new_addresses() -> Non
 
 
 @pytest.mark.parametrize("is_removed_between", [False, True])
-def test_that_also_holds_after_a_second_loss(is_removed_between: bool) -> None:
+def test_a_holder_that_has_asked_again_keeps_its_new_address_after_a_second_loss(is_removed_between: bool) -> None:
     world, verb = world_of(3), AllocateBlock("net", 29, None, 5_000)
     first, _ = rebooted(world)
     new = leased(answer(world, "h2", verb))
@@ -307,7 +307,7 @@ def ended_on_the_old_disk(verb, next_holder: str = ""):
 
 
 @pytest.mark.parametrize("verb", [reconcile, lambda one: Release("vm", lease=one.lease)], ids=["reconcile", "watcher"])
-def test_it_comes_back_if_the_old_disk_has_ended_it_as_that_of_a_container(verb) -> None:
+def test_a_later_claim_comes_back_if_the_old_disk_has_ended_its_address_as_that_of_a_container(verb) -> None:
     world, made = ended_on_the_old_disk(verb)
 
     assert on_h2(world) == [made]
@@ -315,7 +315,7 @@ def test_it_comes_back_if_the_old_disk_has_ended_it_as_that_of_a_container(verb)
     assert f"{keys.RECONCILED.name}{made.lease}" not in world.hosts["h2"].disk.durable.meta
 
 
-def test_it_is_a_conflict_if_the_old_disk_has_then_given_it_away() -> None:
+def test_a_later_claim_is_a_conflict_if_the_old_disk_has_given_its_address_away() -> None:
     world, made = ended_on_the_old_disk(reconcile, "web")
 
     assert in_doubt(world, "h2") == [str(made.address)]
@@ -352,7 +352,7 @@ def test_a_late_replica_does_not_undo_its_release_in_that_conflict() -> None:
     assert "no addresses for vm" in str(answer(world, "h2", Release("vm")))
 
 
-def test_it_does_not_come_back_after_a_release() -> None:
+def test_a_claim_from_after_the_snapshot_does_not_come_back_after_a_release() -> None:
     world, _ = ended_on_the_old_disk(lambda _: Release("vm"))
 
     assert not on_h2(world)
@@ -400,7 +400,7 @@ def test_the_disk_of_an_earlier_peer_hides_no_later_claim() -> None:
     assert on_h2(world) == [new]
 
 
-def test_nor_does_a_lease_that_it_makes_while_it_is_cut_off() -> None:
+def test_a_lease_that_the_disk_of_an_earlier_peer_makes_while_cut_off_hides_no_later_claim() -> None:
     world = world_of(3, checked=False)
     host, free = world.hosts["h2"], claim(world, "old")
     answer(world, "h2", Release("old"))
@@ -442,7 +442,7 @@ def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:
     assert on_h2(world) == [*made[:2], new]
 
 
-def test_their_host_leaves_only_if_it_is_told_to_drop_them() -> None:
+def test_a_host_with_lost_claims_leaves_only_if_it_is_told_to_drop_them() -> None:
     world = world_of(3)
     former, _ = rebooted(world)
     assert "still gets net (" in str(answer(world, "h2", Leave(60_000)))

@@ -99,7 +99,7 @@ def test_a_backup_that_is_put_back_keeps_the_leases_that_the_peer_in_between_has
     assert leases_on(world, "h2") == {"early", "late", "last"}
 
 
-def test_but_none_of_which_a_newer_replica_knows_that_it_has_ended() -> None:
+def test_a_backup_that_is_put_back_keeps_no_lease_that_a_newer_replica_knows_to_have_ended() -> None:
     world = world_of(3, checked=False)
     allocate(world, "h2", ["stays", "ends"])
     put_back = backup_returns_after_a_lost_disk(world)
@@ -112,7 +112,7 @@ def test_but_none_of_which_a_newer_replica_knows_that_it_has_ended() -> None:
     assert leases_on(world, "h2") == {"stays"}
 
 
-def test_nor_one_whose_container_has_got_another_address_from_the_peer_in_between() -> None:
+def test_a_backup_that_is_put_back_keeps_no_lease_whose_container_has_got_another_address_since() -> None:
     world = world_of(3, checked=False)
     allocate(world, "h2", ["stays", "web"])
     put_back = backup_returns_after_a_lost_disk(world)

@@ -38,7 +38,7 @@ def test_a_takeover_is_in_doubt_if_its_target_has_gone_on_as_a_member(away: str)
 
 
 @pytest.mark.parametrize("run_ms", [4_000, 30_000])
-def test_it_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) -> None:
+def test_a_takeover_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) -> None:
     world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(run_ms)
@@ -59,7 +59,7 @@ def grant_before_h1_returns(world: World, donor: str) -> Lease:
 
 
 @pytest.mark.parametrize("dead", ["h1", "h4"])
-def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_another_host(dead: str) -> None:
+def test_what_a_removed_host_was_granted_since_is_in_doubt_after_the_removal_of_another_host(dead: str) -> None:
     world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(30_000)
@@ -74,7 +74,7 @@ def test_what_that_target_was_granted_since_is_in_doubt_after_the_removal_of_ano
     assert str(granted.address) not in allocate_all(world, "h2")
 
 
-def test_it_becomes_no_gateway_by_an_answer_from_before_that_removal() -> None:
+def test_an_address_in_doubt_becomes_no_gateway_by_an_answer_from_before_the_removal() -> None:
     world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(30_000)
@@ -112,7 +112,9 @@ def test_a_host_that_is_joining_then_has_to_ask_again() -> None:
 
 
 @pytest.mark.parametrize("starts_first", [True, False])
-def test_so_it_is_if_the_coordinator_was_removed_before_it_told_anybody(starts_first: bool) -> None:
+def test_a_grant_to_a_removed_host_is_not_issued_if_the_coordinator_was_removed_before_it_told(
+    starts_first: bool,
+) -> None:
     world = removed_unannounced(small_world())
 
     def remove(host: str) -> None:
@@ -136,7 +138,7 @@ def test_so_it_is_if_the_coordinator_was_removed_before_it_told_anybody(starts_f
     assert str(granted.address) not in allocate_all(world, "h2")
 
 
-def test_so_it_is_if_only_gossip_has_told_of_the_removal() -> None:
+def test_a_grant_to_a_removed_host_is_not_issued_if_only_gossip_has_told_of_the_removal() -> None:
     world = removed_unannounced(small_world())
     world.restart("h3")
     world.run_for(30_000)
@@ -195,7 +197,7 @@ def test_a_member_that_has_removed_the_coordinator_does_not_let_it_issue_that() 
     assert isinstance(answer(world, "h1", claim), FencedError)
 
 
-def test_nor_does_a_host_that_has_joined_since() -> None:
+def test_a_host_that_has_joined_since_does_not_let_a_removed_coordinator_issue_its_takeover() -> None:
     world, claim = withholding()
     newcomer = world.add_host("h5", None, ["h1"])
     world.network.cut_between(["h5"], ["h2", "h3", "h4"])
@@ -221,7 +223,7 @@ def test_why_does_not_call_a_withheld_address_free() -> None:
     assert answer(world, "h1", Why(claim.address))["free"].startswith("it is withheld")
 
 
-def test_nor_does_it_on_other_hosts_once_the_owner_has_a_conflict() -> None:
+def test_why_on_other_hosts_does_not_call_a_withheld_address_free_once_its_owner_has_a_conflict() -> None:
     world, claim = withholding()
     world.network.mend_all()
     world.run_for(60_000)
@@ -242,7 +244,7 @@ def test_a_member_that_has_missed_the_outcome_of_a_new_range_takes_no_new_gatewa
     assert isinstance(answer(world, "h2", CheckGateway(new.range.end + 1)), GatewayAllowed)
 
 
-def test_it_is_issued_once_all_others_are_removed() -> None:
+def test_a_withheld_address_is_issued_once_all_other_hosts_are_removed() -> None:
     world, claim = withholding()
     for host in "h2", "h3", "h4":
         world.crash(host)
@@ -252,7 +254,7 @@ def test_it_is_issued_once_all_others_are_removed() -> None:
     leased(answer(world, "h1", claim))
 
 
-def test_one_that_has_announced_it_goes_on_alone() -> None:
+def test_a_coordinator_that_has_announced_its_takeover_goes_on_alone() -> None:
     world = small_world()
     lease = leased(answer(world, "h3", Allocate("c", None, 5_000)))
     about_to_announce(world).run_for(2_000)
@@ -263,7 +265,7 @@ def test_one_that_has_announced_it_goes_on_alone() -> None:
     leased(answer(world, "h1", ClaimAddress("other", lease.at, 27, 5_000)))
 
 
-def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
+def test_a_takeover_is_in_doubt_if_the_links_of_the_coordinator_stay_open() -> None:
     world = about_to_announce(small_world())
     for other in "h2", "h4":
         world.network.clog("h1", other, world.loop.now + 30_000)
@@ -278,7 +280,7 @@ def test_it_is_in_doubt_too_if_the_links_of_the_coordinator_stay_open() -> None:
     assert in_doubt(world, "h1")
 
 
-def test_that_doubt_ends_like_any_other() -> None:
+def test_the_doubt_about_a_takeover_ends_like_any_other() -> None:
     world = removed_unannounced(small_world())
     for host in "h3", "h1":
         world.restart(host)
@@ -353,7 +355,7 @@ def test_a_host_leaves_only_once_the_others_have_its_plan(hosts: int) -> None:
     assert world.hosts["h2"].peer.state.shared.plan.pool == PRINTERS.pool
 
 
-def test_it_does_not_wait_for_the_changes_of_others() -> None:
+def test_a_leaving_host_does_not_wait_for_the_changes_that_others_made_to_the_plan() -> None:
     world = small_world()
     for kind in (Offer, Digest, CompareMembers) * 50:
         world.network.drop_next(kind)

@@ -84,7 +84,7 @@ def test_a_removal_that_finds_two_holders_of_an_address_lets_nobody_issue_it(
     assert address not in allocate_all(world, other, "h2")
 
 
-def test_nor_if_one_is_a_user_who_is_released_while_the_host_of_the_other_is_down() -> None:
+def test_an_address_with_two_holders_is_not_issued_if_its_user_goes_while_the_other_host_is_down() -> None:
     """Seed 8955439. The owner was off when that host came from another ring."""
     world, _ = two_rings()
     address = ip("10.0.0.22")
@@ -124,7 +124,7 @@ def test_a_host_with_too_many_leases_for_a_message_issues_no_address_of_another_
     assert issued == {*range(1, 15)} - {2, 5, 9}
 
 
-def test_nor_is_a_user_between_them_in_conflict_after_the_removal_of_its_former_peer(
+def test_a_user_among_too_many_leases_for_a_message_is_in_no_conflict_after_a_removal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for module in ("rounds.pledges", "conflicts.disputes"):

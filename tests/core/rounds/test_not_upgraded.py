@@ -111,7 +111,7 @@ def test_status_does_not_take_one_peer_of_a_host_with_two_rings_for_the_successo
     assert "came back" not in str(solo.answer(ShowStatus()))
 
 
-def test_nor_does_a_host_that_has_joined_halfway() -> None:
+def test_a_host_that_has_joined_halfway_takes_no_peer_for_the_successor_of_another() -> None:
     solo = upgraded()
 
     solo.receive(B, Members((Member(X, "", 0, Health.ALIVE, ()), Member(OTHER_RING, "", 0, Health.DEAD, ())), ()))

@@ -19,14 +19,14 @@ from ringipam.model.plan import Group
 from sim.world.cluster import World
 
 
-def test_not_to_the_request_that_forms_the_ring() -> None:
+def test_a_host_does_not_give_its_own_address_to_the_request_that_forms_the_ring() -> None:
     world = World(checked=False)
     answer(world, "h1", LookAround((), (), {ip("10.0.0.1"): OWN}, {}))
 
     assert leased(answer(world, "h1", Allocate("first", None, 20_000))).at == ip("10.0.0.2")
 
 
-def test_nor_if_it_has_more_than_it_can_tell() -> None:
+def test_a_host_issues_none_of_its_own_addresses_if_it_has_more_than_it_can_tell() -> None:
     world = World(hosts=1, address_range="10.100.100.0/23", init="alone", checked=False)
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     own = range(ip("10.100.100.3"), ip("10.100.101.200"), 2)
@@ -50,7 +50,7 @@ def test_each_host_can_claim_an_address_that_several_have() -> None:
 
 
 @pytest.mark.parametrize("asker", ["h1", "h3"], ids=["one of them", "another host"])
-def test_but_none_for_a_user(asker: str) -> None:
+def test_no_host_claims_an_address_that_several_hosts_have_for_a_user(asker: str) -> None:
     world, address = World(copies=2, checked=False), ip("10.0.0.9")
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     for host in ("h1", "h2"):
@@ -127,7 +127,7 @@ def test_no_other_host_claims_an_address_that_is_still_on_its_owner_after_a_rele
     assert "is used by h1, as its own address" in str(request.answer)
 
 
-def test_nor_for_a_user_if_it_has_that_gateway_too() -> None:
+def test_an_address_that_is_still_on_its_owner_is_not_claimed_for_a_user_by_a_host_with_that_gateway() -> None:
     world, address = World(address_range="10.0.0.0/27", copies=2, checked=False), ip("10.0.0.5")
     leased(answer(world, "h1", ClaimAddress("gateway:10.0.0.0/27", address, 27, 40_000, labels={VIA: "docker"})))
     for host in ("h1", "h2"):
@@ -138,7 +138,7 @@ def test_nor_for_a_user_if_it_has_that_gateway_too() -> None:
     assert not isinstance(answer(world, "h2", ClaimAddress("user:bob", address, 27, 3_000)), Leased)
 
 
-def test_nor_if_gossip_has_not_brought_that_news_yet() -> None:
+def test_an_address_that_is_still_on_its_owner_is_not_claimed_before_gossip_has_told_of_that() -> None:
     world, address = World(address_range="10.0.0.0/27", copies=2, checked=False), ip("10.0.0.5")
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     world.run_for(10_000)

@@ -41,7 +41,7 @@ def test_no_container_gets_the_gateway_of_a_host_that_has_departed(leaves: bool)
     assert len(issued) == 13
 
 
-def test_nor_does_one_that_asks_while_the_host_is_leaving() -> None:
+def test_no_container_gets_the_gateway_of_a_host_while_that_host_is_leaving() -> None:
     """The heirs have its ranges before they know that it has left."""
     world, _ = with_bridge()
     allocate_all(world, "h1", "h2")
@@ -83,7 +83,7 @@ def test_a_named_gateway_is_not_issued_before_its_host_has_said_that_it_has_it(t
     assert leased(answer(world, "h1", Allocate("later", None, 5_000))).at == address, "no host has taken it after all"
 
 
-def test_that_also_holds_if_the_claim_that_kept_it_for_the_gateway_is_released() -> None:
+def test_a_named_gateway_is_not_issued_if_the_claim_that_kept_it_is_released() -> None:
     world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
     leased(answer(world, "h1", ClaimAddress("router", address, 28, 20_000)))
     world.run_for(5_000)
@@ -94,7 +94,7 @@ def test_that_also_holds_if_the_claim_that_kept_it_for_the_gateway_is_released()
     assert "10.0.0.2" not in allocate_all(world, "h1")
 
 
-def test_and_if_its_owner_stops_excluding_it() -> None:
+def test_a_named_gateway_is_not_issued_if_its_owner_stops_excluding_it() -> None:
     world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
 
     def restart(*excluded: Range) -> None:
@@ -164,7 +164,7 @@ def test_a_gateway_that_is_released_on_its_bridge_is_not_issued_before_its_host_
     assert not isinstance(answer(world, asker, Allocate("later", None, 2_000)), Leased)
 
 
-def test_nor_is_an_address_of_a_released_block_that_the_host_still_has() -> None:
+def test_an_address_of_a_released_block_is_not_issued_while_its_host_still_has_it() -> None:
     world = World(address_range="10.0.0.0/26", checked=False)
     block = leased(answer(world, "h3", AllocateBlock("net", 30, None, 20_000)))
     look(world, block.at + 1)
@@ -321,7 +321,9 @@ def test_a_gateway_from_a_replica_returns_to_its_host_only_when_all_members_have
 
 @pytest.mark.parametrize(("holder", "host"), [("user:bob", "h3"), ("container", "h2")])
 @pytest.mark.parametrize("seed", range(3))
-def test_nor_before_it_has_learned_what_these_know_of_its_next_holder(holder: str, host: str, seed: int) -> None:
+def test_a_gateway_from_a_replica_does_not_return_before_its_host_has_heard_of_its_next_holder(
+    holder: str, host: str, seed: int
+) -> None:
     """h1 has the stale replica. h2 answers through it, so it has not compared its ring and leases with h3."""
     world = World(seed=seed, hosts=3, copies=2, init="consensus=3", checked=False)
     ask = Allocate(gateway_id(world.address_range), world.address_range, 9_000, STATIC, {VIA: "cni"})

@@ -53,7 +53,7 @@ def test_no_host_takes_an_address_in_conflict_as_a_new_gateway(taker: str) -> No
 
 
 @pytest.mark.parametrize("taker", ["h1", "h3"])
-def test_nor_one_whose_lease_by_routes_was_lost_unless_it_is_a_gateway_already(taker: str) -> None:
+def test_an_address_whose_lease_by_routes_was_lost_becomes_no_gateway_unless_it_is_one_already(taker: str) -> None:
     world, _ = with_bridge()
     address = parse_address("10.60.0.1")
     world.ask("h3", LookAround((), (), {}, {}, kept=frozenset([address])))
@@ -65,7 +65,7 @@ def test_nor_one_whose_lease_by_routes_was_lost_unless_it_is_a_gateway_already(t
     assert isinstance(answer(world, taker, CheckGateway(address)), GatewayAllowed)
 
 
-def test_nor_one_whose_ticket_may_be_that_of_a_silent_member() -> None:
+def test_an_address_whose_ticket_may_be_that_of_a_silent_member_becomes_no_gateway() -> None:
     world, _ = with_bridge()
     address = parse_address("10.60.0.1")
     assert isinstance(answer(world, "h1", CheckGateway(address, has_ticket=True)), GatewayAllowed), "it can be a claim"

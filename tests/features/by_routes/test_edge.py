@@ -476,7 +476,7 @@ def test_a_host_takes_no_gateway_that_a_container_of_a_member_has(site: Site) ->
     assert f"{gateway} cannot be the gateway: first on h1 has it" in answer
 
 
-def test_nor_while_only_the_ticket_shows_that(site: Site) -> None:
+def test_a_host_takes_no_gateway_of_which_only_a_ticket_shows_that_a_member_has_it(site: Site) -> None:
     one, *others = site.hosts
     for host in others:  # so there is no replica
         host.stop()

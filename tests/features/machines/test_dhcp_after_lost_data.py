@@ -23,7 +23,7 @@ pytestmark = [
 
 
 @pytest.mark.parametrize("lacks", ["server", "directory"])
-def test_it_ends_although_the_next_daemon_has_no_data(tmp_path: Path, lacks: str) -> None:
+def test_the_server_ends_although_the_next_daemon_has_no_data(tmp_path: Path, lacks: str) -> None:
     """After the removal of the old peer, nobody would ask that server before an address gets another holder."""
     with Lab(tmp_path, 1, POOL) as lab:
         (host,) = lab.hosts
@@ -68,7 +68,7 @@ def test_a_disk_from_before_a_host_had_a_server_does_not_keep_machines_from_bein
         machine(other, "remove", "m1")
 
 
-def test_it_starts_anew_if_its_directory_is_deleted_while_the_daemon_is_running(tmp_path: Path) -> None:
+def test_the_server_starts_anew_if_its_directory_is_deleted_while_the_daemon_is_running(tmp_path: Path) -> None:
     with Lab(tmp_path, 1, POOL) as lab:
         (host,) = lab.hosts
         serve(lab, lab.hosts)
@@ -83,7 +83,7 @@ def test_it_starts_anew_if_its_directory_is_deleted_while_the_daemon_is_running(
         assert (old.boot(), new.boot()) == ("", address)
 
 
-def test_it_offers_and_ends_also_beside_a_socket_with_a_relative_path(
+def test_the_server_offers_and_ends_beside_a_socket_with_a_relative_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with Lab(tmp_path, 1, POOL) as lab:

@@ -157,7 +157,7 @@ def test_status_does_not_warn_that_the_pool_lies_in_the_network_of_the_hosts(sit
     assert "which overlaps" not in str(host.view("status")["warnings"])
 
 
-def test_d9_an_address_of_a_stranger_is_left_alone_and_shown(site: Site) -> None:
+def test_an_address_of_a_stranger_is_left_alone_and_shown(site: Site) -> None:
     hosts = site.lab.hosts
     conflicts = [one for host in hosts for one in host.view("conflicts")["conflicts"]]
 

@@ -19,7 +19,7 @@ EDGE, ADDRESS = parse_cidr("10.60.0.0/29"), ip("10.60.0.1")
 
 
 @pytest.mark.parametrize("coordinator", ["h1", "h3"])
-def test_it_waits_until_the_host_has_released_what_a_member_has_got_meanwhile(coordinator: str) -> None:
+def test_a_new_range_waits_until_the_host_has_released_what_a_member_has_got_meanwhile(coordinator: str) -> None:
     world = world_of(checked=False)
     leased(answer(world, "h1", RecordLease("", "web", ADDRESS, 29, "container", {TICKET: "1"})))
     world.crash("h1")

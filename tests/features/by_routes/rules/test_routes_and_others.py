@@ -156,7 +156,7 @@ def test_an_address_whose_routes_are_missing_is_not_chosen_while_its_member_answ
 
 
 @pytest.mark.root
-def test_nor_is_one_kept_that_a_member_gets_during_the_wait_although_its_ticket_does_not_arrive() -> None:
+def test_an_address_that_a_member_gets_during_the_wait_is_not_kept_although_no_ticket_arrives() -> None:
     class Racing(Node):
         async def ask(self, verb: Verb) -> Answer:
             if isinstance(verb, RecordLease) and not verb.dry_run:
@@ -329,7 +329,7 @@ def test_a_repeated_claim_keeps_its_lease_although_another_host_had_the_address_
 
 
 @pytest.mark.root
-def test_so_does_a_repeated_allocation_until_it_has_got_another_address() -> None:
+def test_a_repeated_allocation_keeps_a_contested_lease_until_it_has_got_another_address() -> None:
     async def play() -> None:
         world, subnet = site(), parse_cidr("10.61.0.0/30")
         async with daemon(world, "h2") as asker:
@@ -450,7 +450,7 @@ def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_mem
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_nor_of_a_host_without_a_range_that_took_them_while_it_was_linked(seed: int) -> None:
+def test_a_new_ring_issues_no_address_that_a_linked_host_without_a_range_took_by_routes(seed: int) -> None:
     world = World(seed=seed, hosts=2, address_range="10.60.0.0/28", init="consensus=2", copies=2, checked=False)
     host = world.add_host("h3", "observer", ["h1", "h2"])
     world.crash("h3")

@@ -171,7 +171,7 @@ def test_a_container_that_starts_again_gets_another_address_if_the_plan_has_its_
 
 
 @pytest.mark.root
-def test_one_that_is_running_keeps_its_lease_when_it_is_refused() -> None:
+def test_a_running_container_keeps_its_lease_when_it_is_refused() -> None:
     """Only that shows that the group has its address too."""
 
     async def play() -> None:

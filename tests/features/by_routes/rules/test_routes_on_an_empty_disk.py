@@ -21,7 +21,7 @@ POOL = Pool("192.0.2.0/24", unique_by="routes", settle=25)
 
 
 @pytest.mark.root
-def test_it_waits_as_long_as_the_pool_says() -> None:
+def test_a_request_before_the_plan_is_known_waits_as_long_as_the_pool_says() -> None:
     async def play() -> None:
         world = world_of(2, checked=False)
         answer(world, "h1", Apply(Plan(pool={"edge": POOL})))

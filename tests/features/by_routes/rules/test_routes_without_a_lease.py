@@ -29,7 +29,7 @@ async def lost(world):
     return web, disk
 
 
-def test_they_stay_if_a_recovery_drops_the_lease_of_a_directory_that_has_turned_up() -> None:
+def test_routes_stay_if_a_recovery_drops_the_lease_of_a_directory_that_has_turned_up() -> None:
     async def play() -> None:
         world = site()
         web, (settings, disk) = await lost(world)
@@ -62,7 +62,7 @@ def test_they_stay_if_a_recovery_drops_the_lease_of_a_directory_that_has_turned_
 
 
 @pytest.mark.parametrize("delete", [flush, lambda: run_ip("-6 route flush proto 201")], ids=["all", "tickets"])
-def test_those_of_a_lost_lease_come_back_if_another_program_deletes_them(delete) -> None:
+def test_the_routes_of_a_lost_lease_come_back_if_another_program_deletes_them(delete) -> None:
     async def play() -> None:
         world = site()
         await lost(world)
@@ -78,7 +78,7 @@ def test_those_of_a_lost_lease_come_back_if_another_program_deletes_them(delete)
     in_own_network(play)
 
 
-def test_those_of_a_later_holder_count_as_published_beside_the_lease_of_an_old_replica() -> None:
+def test_the_routes_of_a_later_holder_count_as_published_beside_the_lease_of_an_old_replica() -> None:
     """Once a range contains an address, any route to it is deleted that does not."""
 
     async def play() -> None:
@@ -133,7 +133,7 @@ class FailsAfterStoring(Node):
 
 
 @pytest.mark.parametrize("verb", [Release("web"), Reconcile(frozenset(), 0), Leave(20_000, drop_leases=True)])
-def test_they_go_if_a_request_has_ended_the_lease_without_saying_so(verb) -> None:
+def test_routes_go_if_a_request_has_ended_the_lease_without_saying_so(verb) -> None:
     async def play() -> None:
         world = site()
         async with daemon(world, "h2", node=FailsAfterStoring) as asker:
@@ -148,7 +148,7 @@ def test_they_go_if_a_request_has_ended_the_lease_without_saying_so(verb) -> Non
     in_own_network(play)
 
 
-def test_they_go_if_the_daemon_is_stopped_right_after_leave() -> None:
+def test_routes_go_if_the_daemon_is_stopped_right_after_leave() -> None:
     async def play() -> None:
         world = site()
         async with daemon(world, "h2") as asker:

@@ -175,7 +175,7 @@ def test_an_address_that_was_given_up_for_such_a_route_is_not_chosen_before_that
     in_own_network(play)
 
 
-def test_such_a_route_also_counts_when_an_address_is_taken_again_after_a_reboot() -> None:
+def test_the_route_of_another_host_counts_when_an_address_is_taken_again_after_a_reboot() -> None:
     claim = ClaimAddress("web", parse_address("10.61.0.9"), 24, 20_000, settle_ms=SETTLE_MS)
 
     async def play() -> None:

@@ -59,7 +59,7 @@ def test_s30_an_address_that_a_removal_of_the_host_would_free_is_not_offered() -
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_s30_it_is_offered_once_the_others_have_stored_it(restarts: bool) -> None:
+def test_s30_an_address_is_offered_once_the_others_have_stored_it(restarts: bool) -> None:
     servers, address = asked_just_after_a_cut()
     world = servers.world
     if restarts:

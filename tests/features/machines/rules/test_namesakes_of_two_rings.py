@@ -18,7 +18,7 @@ from sim.world.cluster import World
 
 
 @pytest.mark.parametrize("holder", ["machine:m1", f"machine:m1@{OTHER}"])
-def test_its_namesake_neither_gets_its_address_nor_frees_it(holder: str) -> None:
+def test_a_namesake_neither_gets_the_address_of_a_brought_machine_nor_frees_it(holder: str) -> None:
     world, _ = two_rings()
     answer(world, "h1", PutMachine("m1", MAC))
     brought = leased(answer(world, "h4", Allocate(holder, None, 8_000, labels={DESCRIPTION: "db"})))
@@ -34,7 +34,9 @@ def test_its_namesake_neither_gets_its_address_nor_frees_it(holder: str) -> None
 
 
 @pytest.mark.parametrize(("holder", "is_added_before"), [("machine:m1", False), (f"machine:m1@{MAC}", True)])
-def test_it_stays_a_machine_if_it_is_added_afterwards_or_has_the_same_card(holder: str, is_added_before: bool) -> None:
+def test_a_brought_machine_stays_a_machine_if_it_is_added_afterwards_or_has_the_same_card(
+    holder: str, is_added_before: bool
+) -> None:
     world, _ = two_rings()
     if is_added_before:
         answer(world, "h1", PutMachine("m1", MAC))

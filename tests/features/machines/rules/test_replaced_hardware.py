@@ -59,7 +59,7 @@ def test_a_host_that_knows_only_the_old_hardware_does_not_give_it_the_address(wo
     assert leased(answer(world, "h3", ADDRESS)).mac == OTHER
 
 
-def test_nor_does_the_owner_of_the_address(world: World) -> None:
+def test_an_owner_that_knows_only_the_old_hardware_does_not_give_it_the_address(world: World) -> None:
     leased(answer(world, "h1", ADDRESS))
     world.run_for(1_000)
     world.network.unsaid = DOCUMENTS
@@ -171,7 +171,7 @@ def test_an_old_disk_does_not_replace_hardware_that_it_has_forgotten(world: Worl
 
 
 @pytest.mark.parametrize("first", [(), (RemoveMachine("m1"),)], ids=["replaces", "removes"])
-def test_nor_does_a_host_that_does_not_know_the_address_of_a_machine(
+def test_a_host_that_does_not_know_the_address_of_a_machine_does_not_replace_its_hardware(
     world: World, first: tuple[RemoveMachine, ...]
 ) -> None:
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
@@ -360,7 +360,7 @@ def test_the_old_hardware_stays_after_an_unconfirmed_change_once_its_address_is_
     assert not world.run_until(lambda: hardware(world) != [MAC], 40_000)
 
 
-def test_it_also_stays_if_that_is_asked_on_a_host_that_has_missed_half_of_the_change_before(world: World) -> None:
+def test_the_old_hardware_stays_if_a_host_that_has_missed_half_of_a_change_confirms_its_address(world: World) -> None:
     address = leased(answer(world, "h1", ADDRESS)).at
     world.run_for(5_000)
     world.ask("h1", PutMachine("m1", OTHER))

@@ -119,7 +119,7 @@ def test_a_draining_range_serves_claims_smaller_subnets_pools_and_existing_block
 @pytest.mark.parametrize(
     "verb", [Allocate("a", OLD, 5_000), AllocateBlock("a", 28, OLD, 5_000), AllocateBlock("a", 29, PART, 5_000)]
 )
-def test_it_refuses_the_whole_range_and_new_blocks(verb: Verb) -> None:
+def test_a_draining_range_refuses_requests_for_the_whole_range_and_new_blocks(verb: Verb) -> None:
     world = two_ranges()
     perform(world, "h1", DrainRange(OLD))
 

@@ -61,7 +61,7 @@ class Agent:
         return address
 
 
-def test_d5_an_address_stands_by_once_its_traffic_is_confirmed() -> None:
+def test_an_address_stands_by_once_its_traffic_is_confirmed() -> None:
     agent = Agent()
     address = agent.with_one(RESERVED)
 
@@ -69,7 +69,7 @@ def test_d5_an_address_stands_by_once_its_traffic_is_confirmed() -> None:
     assert agent.keep(confirmed=frozenset({address})) == {address: STANDBY}
 
 
-def test_d6_a_used_address_is_active_and_another_one_replaces_it() -> None:
+def test_a_used_address_is_active_and_another_one_replaces_it() -> None:
     agent = Agent()
     address = agent.with_one(STANDBY)
 
@@ -78,7 +78,7 @@ def test_d6_a_used_address_is_active_and_another_one_replaces_it() -> None:
     assert sorted(agent.keep(used=frozenset({address})).values()) == [ACTIVE, RESERVED]
 
 
-def test_d6_a_restarted_daemon_that_has_not_looked_yet_does_not_end_the_use() -> None:
+def test_a_restarted_daemon_that_has_not_looked_yet_does_not_end_the_use() -> None:
     agent = Agent()
     address = agent.with_one(ACTIVE)
     agent.solo.restart()
@@ -86,7 +86,7 @@ def test_d6_a_restarted_daemon_that_has_not_looked_yet_does_not_end_the_use() ->
     assert agent.keep(used=None)[address] == ACTIVE
 
 
-def test_d6_an_address_is_used_by_hand_until_that_is_ended() -> None:
+def test_an_address_is_used_by_hand_until_that_is_ended() -> None:
     agent = Agent()
     address = agent.with_one(STANDBY)
 
@@ -118,7 +118,7 @@ def test_nobody_else_releases_an_address_that_is_ready(state: str) -> None:
     assert agent.states[address] == state
 
 
-def test_d7_a_surplus_is_given_up_step_by_step() -> None:
+def test_a_surplus_is_given_up_step_by_step() -> None:
     agent = Agent()
     old = agent.with_one(ACTIVE)
     (new,) = agent.keep(used=frozenset({old})).keys() - {old}
@@ -134,7 +134,7 @@ def test_d7_a_surplus_is_given_up_step_by_step() -> None:
     assert agent.keep() == {old: STANDBY}
 
 
-def test_d7_an_address_whose_service_restarts_is_kept_for_a_while() -> None:
+def test_an_address_whose_service_restarts_is_kept_for_a_while() -> None:
     agent = Agent()
     address = agent.with_one(ACTIVE)
     agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, standby=0)})))
@@ -146,7 +146,7 @@ def test_d7_an_address_whose_service_restarts_is_kept_for_a_while() -> None:
     assert agent.keep(used=frozenset({address}))[address] == ACTIVE
 
 
-def test_d7_a_surplus_ends_with_an_address_that_was_unused_for_long() -> None:
+def test_a_surplus_ends_with_an_address_that_was_unused_for_long() -> None:
     agent = Agent()
     first = agent.with_one(ACTIVE)
     (second,) = agent.keep(used=frozenset({first})).keys() - {first}
@@ -243,7 +243,7 @@ def test_an_excluded_address_goes_at_once_if_it_was_unused_for_long(pools: dict[
 
 
 @pytest.mark.parametrize("is_bound", [False, True])
-def test_so_does_one_that_its_host_excludes_unless_it_was_bound_during_the_restart(is_bound: bool) -> None:
+def test_an_address_that_its_host_excludes_goes_at_once_unless_it_was_bound_during_the_restart(is_bound: bool) -> None:
     agent = Agent()
     old = agent.with_one(STANDBY)
     agent.solo.wait(61_000)
@@ -292,7 +292,7 @@ def test_nobody_else_can_take_the_id_of_a_spare_address() -> None:
         ClaimAddress.operation.parse({"id": "spare:public:1", "address": "10.0.0.9", "len_": "24"})
 
 
-def test_d8_a_reservation_that_is_not_confirmed_ends_and_the_next_one_waits() -> None:
+def test_a_reservation_that_is_not_confirmed_ends_and_the_next_one_waits() -> None:
     agent = Agent()
     agent.with_one(RESERVED)
 
@@ -305,7 +305,7 @@ def test_d8_a_reservation_that_is_not_confirmed_ends_and_the_next_one_waits() ->
     assert list(agent.keep().values()) == [RESERVED]
 
 
-def test_d9_an_address_that_another_host_uses_is_left_alone() -> None:
+def test_an_address_that_another_host_uses_is_left_alone() -> None:
     agent = Agent()
     address = agent.with_one(RESERVED)
 
@@ -317,7 +317,7 @@ def test_d9_an_address_that_another_host_uses_is_left_alone() -> None:
     assert lease.labels["used by MAC"] == "02:00:00:00:00:07"
 
 
-def test_d1_a_pool_with_blocks_keeps_whole_blocks() -> None:
+def test_a_pool_with_blocks_keeps_whole_blocks() -> None:
     agent = Agent(Pool("10.0.0.0/26", announce=("arp",), standby=1, test="10.0.0.254", block=29))
     answer: Any = agent.solo.answer(KeepSpares())
 
@@ -397,7 +397,7 @@ SEEN = st.fixed_dictionaries(
 
 
 @given(st.lists(SEEN, max_size=12))
-def test_d3_whatever_happens_a_state_only_changes_to_a_neighbour(events: list[dict[str, Any]]) -> None:
+def test_whatever_happens_a_state_only_changes_to_a_neighbour(events: list[dict[str, Any]]) -> None:
     agent = Agent()
     before = agent.keep()
     for event in events:

@@ -311,7 +311,7 @@ def test_a_conflict_shows_that_a_lease_from_a_stale_replica_has_an_address_that_
     assert leases_on(world, "h2") == {spare_id("ready", 1)}
 
 
-def test_but_none_if_a_later_lease_has_the_address_of_a_spare_that_only_a_stale_replica_has() -> None:
+def test_a_later_lease_at_the_address_of_a_spare_that_only_a_stale_replica_has_is_no_conflict() -> None:
     world = world_of(4, copies=3, checked=False)
     lease_for(world, "h2", Allocate("stays", None, 5_000))
     pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1")
@@ -336,7 +336,7 @@ def test_but_none_if_a_later_lease_has_the_address_of_a_spare_that_only_a_stale_
     assert in_doubt(world, "h2") == []
 
 
-def test_unless_an_old_disk_has_made_that_lease() -> None:
+def test_a_lease_of_an_old_disk_at_the_address_of_a_spare_of_a_stale_replica_is_a_conflict() -> None:
     world = world_of(4, copies=3, checked=False)
     lease_for(world, "h2", Allocate("early", None, 5_000))
     world.run_for(5_000)

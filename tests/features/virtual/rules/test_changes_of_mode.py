@@ -41,7 +41,7 @@ def test_a_member_that_is_leaving_confirms_the_change() -> None:
 
 
 @pytest.mark.parametrize("name", ["web", "renamed"])
-def test_it_is_refused_while_the_owner_of_the_address_is_leaving(name: str) -> None:
+def test_a_change_of_mode_is_refused_while_the_owner_of_the_address_is_leaving(name: str) -> None:
     world, _ = available_on_h1()
     begin_to_leave(world, "h1")
 

@@ -115,7 +115,7 @@ def test_a_forced_removal_gives_no_majority_to_voters_that_were_replaced() -> No
     assert daemons.up(WEB) == ["h3"]
 
 
-def test_nor_after_their_restart_when_they_take_all_members_for_alive() -> None:
+def test_replaced_voters_get_no_majority_after_a_restart_when_they_take_all_members_for_alive() -> None:
     world, daemons = replaced_voters_after_a_forced_removal()
     world.crash("h1")
     world.crash("h2")
@@ -128,7 +128,9 @@ def test_nor_after_their_restart_when_they_take_all_members_for_alive() -> None:
 
 
 @pytest.mark.parametrize("later_ms", [1_460, 3_650, 6_570])
-def test_nor_when_the_sides_meet_before_they_have_heard_of_the_newer_voters(later_ms: int) -> None:
+def test_replaced_voters_get_no_majority_when_the_sides_meet_before_they_hear_of_the_newer_voters(
+    later_ms: int,
+) -> None:
     world, daemons = replaced_voters_after_a_forced_removal()
     world.run_for(later_ms)
 

@@ -61,7 +61,7 @@ def test_a_claim_waits_until_the_address_of_a_deleted_group_is_down() -> None:
     assert daemons.up(ADDRESS) == []
 
 
-def test_so_does_a_request_for_any_address() -> None:
+def test_an_allocation_waits_until_the_address_of_a_deleted_group_is_down() -> None:
     world, daemons = up_on_h3_without_a_lease()
     slow_down(world, daemons)
     answer(world, "h1", Apply(Plan(POOLS)))
@@ -73,7 +73,7 @@ def test_so_does_a_request_for_any_address() -> None:
     assert [str(one.lease.address) for one in found if isinstance(one, Leased)] == ["10.1.0.6"]
 
 
-def test_it_is_not_given_to_a_neighbour_as_a_free_fragment() -> None:
+def test_the_address_of_a_group_is_not_given_to_a_neighbour_as_a_free_fragment() -> None:
     world, daemons = up_on_h3_without_a_lease()
 
     world.run_for(40_000)
