@@ -28,6 +28,7 @@ T = TypeVar("T")
 TIMEOUT_S = 10.0
 BODY_SIZE_MAX = 64 << 20
 REASON_LENGTH_MAX = 300
+CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
 
 
 class ApiServerError(Exception):
@@ -137,11 +138,14 @@ class ApiServer:
             raise ApiServerError(f"its answer is not a list of Nodes: {_line(str(error))}") from None
 
     def _tls(self, authority: bytes) -> ssl.SSLContext:
+        """Trust what kubectl trusts: each readable certificate of the file, even if it is not a root."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        try:
-            context.load_verify_locations(cadata=authority.decode("ascii"))
-        except (ssl.SSLError, ValueError):
-            raise ApiServerError(f"{self._account / 'ca.crt'} does not contain a certificate") from None
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        for certificate in CERTIFICATE.findall(authority):
+            with suppress(ssl.SSLError):
+                context.load_verify_locations(cadata=certificate.decode())
+        if not context.cert_store_stats()["x509"]:
+            raise ApiServerError(f"{self._account / 'ca.crt'} does not contain a certificate")
         return context
 
     def _read(self, name: str) -> bytes:

@@ -24,6 +24,7 @@ from ringipam import Config, open_node
 from ringipam.errors import RequestError
 from ringipam.features.nodes.apiserver import ApiServer, ApiServerError
 
+Issued = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
 ONE_NODE = b'{"kind": "PartialObjectMetadataList", "items": [{"metadata": {"name": "h1", "uid": "u1"}}]}'
 
 
@@ -66,15 +67,25 @@ async def test_a_node_of_the_library_ignores_the_options(tmp_path: Path) -> None
         assert (await node.status())["cluster"]
 
 
-def certificate(directory: Path) -> bytes:
-    """Write `server.pem` for 127.0.0.1, and return its certificate."""
+def issued(subject: str, issuer: Issued | None = None, *, is_server: bool = False) -> Issued:
+    """Return a certificate for an authority or for 127.0.0.1, and its key. Without an issuer, it is self-signed."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
-    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "test")])
-    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, now - timedelta(1), now + timedelta(1))
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, subject)])
+    signer, signing_key = (issuer[0].subject, issuer[1]) if issuer else (name, key)
+    builder = x509.CertificateBuilder(signer, name, key.public_key(), 1, now - timedelta(1), now + timedelta(1))
     names = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
-    pem = builder.add_extension(names, critical=False).sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
-    (directory / "server.pem").write_bytes(pem + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
-    return pem
+    extension = names if is_server else x509.BasicConstraints(ca=True, path_length=None)
+    return builder.add_extension(extension, critical=not is_server).sign(signing_key, hashes.SHA256()), key
+
+
+def pem(one: Issued) -> bytes:
+    return one[0].public_bytes(Encoding.PEM)
+
+
+ROOT = issued("root")
+CLUSTER = issued("kubernetes", ROOT)
+SERVER = issued("server", CLUSTER, is_server=True)
+BROKEN = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 
 
 class Answering(BaseHTTPRequestHandler):
@@ -93,7 +104,9 @@ class Answering(BaseHTTPRequestHandler):
 @pytest.fixture
 def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServer]:
     """Gives the answers that a real API server does not, but a proxy in front of it may."""
-    (tmp_path / "ca.crt").write_bytes(certificate(tmp_path))
+    key = SERVER[1].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    (tmp_path / "server.pem").write_bytes(pem(SERVER) + key)
+    (tmp_path / "ca.crt").write_bytes(pem(CLUSTER) + pem(ROOT))
     (tmp_path / "token").write_text("first\n")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "server.pem")
@@ -138,9 +151,31 @@ def test_each_request_reads_the_token_again(server: HTTPServer, tmp_path: Path) 
     assert server.tokens == ["Bearer first", "Bearer second"]
 
 
-def test_a_server_of_another_authority_does_not_get_the_token(server: HTTPServer, tmp_path: Path) -> None:
-    (tmp_path / "ca.crt").write_bytes(certificate(tmp_path))
+@pytest.mark.parametrize(
+    "trusted",
+    [pem(CLUSTER), pem(SERVER), "# Zürich\n".encode() + pem(CLUSTER), BROKEN + pem(CLUSTER).replace(b"\n", b"\r\n")],
+    ids=["an intermediate authority", "the server itself", "after a comment", "after a broken one"],
+)
+def test_each_certificate_of_the_account_is_trusted(server: HTTPServer, tmp_path: Path, trusted: bytes) -> None:
+    (tmp_path / "ca.crt").write_bytes(trusted)
 
-    with pytest.raises(ApiServerError, match="its certificate is not accepted"):
+    assert ApiServer(tmp_path).uids().by_name == {"h1": "u1"}
+
+
+@pytest.mark.parametrize(
+    ("trusted", "said"),
+    [
+        (pem(issued("kubernetes")), "its certificate is not accepted"),
+        (pem(issued("kubernetes", ROOT)), "its certificate is not accepted"),
+        (BROKEN, "does not contain a certificate"),
+    ],
+    ids=["another root", "another authority of the same root", "none"],
+)
+def test_a_server_of_another_authority_does_not_get_the_token(
+    server: HTTPServer, tmp_path: Path, trusted: bytes, said: str
+) -> None:
+    (tmp_path / "ca.crt").write_bytes(trusted)
+
+    with pytest.raises(ApiServerError, match=said):
         ApiServer(tmp_path).uids()
     assert not server.tokens
