@@ -29,7 +29,8 @@ removeDeletedNodes: false
 # longer names: status.hostIP.
 nameField: spec.nodeName
 
-# More arguments of `ringipam cni install`, such as --mtu=1400, and of `ringipam launch`.
+# More arguments of `ringipam cni install`, such as --mtu=1400, and of `ringipam launch`. With --dns, the daemon also
+# gets the capability NET_BIND_SERVICE.
 installArgs: []
 launchArgs: []
 
@@ -49,3 +50,24 @@ imagePullSecrets: []
 
 resources:
   requests: {cpu: 50m, memory: 64Mi}
+
+# Which nodes run the daemon. The pods of other nodes get no address from ringipam. Helm adds your nodeSelector to this
+# one, and replaces the tolerations with yours. Tolerate nodes that are not ready: they become ready through ringipam.
+nodeSelector:
+  kubernetes.io/os: linux
+tolerations:
+  - operator: Exists
+affinity: {}
+
+# More annotations and labels of the daemons' pods.
+podAnnotations: {}
+podLabels: {}
+
+# How the daemons are replaced after a change. Running pods keep their addresses meanwhile.
+updateStrategy:
+  type: RollingUpdate
+  rollingUpdate:
+    maxUnavailable: 1
+
+# For a chart that has this one as a dependency with `condition: ringipam.enabled`. It has no other effect.
+enabled: true

@@ -163,6 +163,7 @@ spec:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             # Routes need NET_ADMIN, and iptables also NET_RAW. SYS_PTRACE shows the namespace of each process.
+            # With --dns, port 53 also needs NET_BIND_SERVICE.
             capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_PTRACE]}
             # The runtime's profile would hide these namespaces. Before Kubernetes 1.30, delete this line.
             appArmorProfile: {type: Unconfined}

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
+import shutil
+import subprocess
 import tomllib
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -48,6 +52,10 @@ def test_the_plain_manifest_sets_no_password_and_removes_no_node() -> None:
         ([*VALUES, "--set-string=removeDeletedNodes=false"], "removeDeletedNodes"),
         ([*VALUES, "--set-string=tunnels=false"], "tunnels"),
         ([*VALUES, "--set=removeDeletedNodes=true", "--set=nameField=status.hostIP"], "leave nameField alone"),
+        ([*VALUES, r"--set=podLabels.app\.kubernetes\.io/name=ours"], "take it out of podLabels"),
+        ([*VALUES, "--set=podLabels.tier=1"], "podLabels"),
+        ([*VALUES, "--set=updateStrategy.type=Recreate"], "updateStrategy"),
+        ([*VALUES, "--set=updateStrategy.rollingUpdate.maxSurge=1"], "take maxSurge out"),
     ],
 )
 def test_unsafe_and_mistyped_values_are_refused(options: list[str], advice: str) -> None:
@@ -92,6 +100,70 @@ def test_tunnels_are_off_by_default_and_need_no_more_rights() -> None:
         tunnelled[kind][0]["args"].remove("--tunnels")
     assert tunnelled["containers"][0]["ports"].pop()["protocol"] == "UDP"
     assert tunnelled == plain
+
+
+def test_only_dns_adds_a_right() -> None:
+    plain, with_dns = (
+        rendered(launchArgs=args)["DaemonSet"]["spec"]["template"]["spec"] for args in (["--tag=dns"], ["--dns"])
+    )
+    ordinary, daemon = plain["containers"][0], with_dns["containers"][0]
+
+    rights = ordinary["securityContext"]["capabilities"]
+    assert rights == {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW", "SYS_PTRACE"]}
+    assert daemon["securityContext"]["capabilities"]["add"].pop() == "NET_BIND_SERVICE"
+    assert (ordinary["args"].pop(), daemon["args"].pop()) == ("--tag=dns", "--dns")
+    assert with_dns == plain
+
+
+def test_by_default_the_daemon_runs_on_every_linux_node_and_one_is_replaced_at_a_time() -> None:
+    daemons = rendered()["DaemonSet"]["spec"]
+    pod = daemons["template"]["spec"]
+
+    assert (pod["nodeSelector"], pod["tolerations"]) == ({"kubernetes.io/os": "linux"}, [{"operator": "Exists"}])
+    assert "affinity" not in pod
+    assert daemons["updateStrategy"] == {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}}
+
+
+def test_the_usual_values_of_charts_reach_the_pods() -> None:
+    term = {"matchExpressions": [{"key": "type", "operator": "NotIn", "values": ["virtual"]}]}
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}}
+    tolerations = [{"key": "node.kubernetes.io/not-ready", "operator": "Exists"}]
+    annotations = {"prometheus.io/scrape": "true", "kubectl.kubernetes.io/default-container": "install"}
+
+    daemons = rendered(
+        nodeSelector={"rack": "7"},
+        tolerations=tolerations,
+        affinity=affinity,
+        podAnnotations=annotations,
+        podLabels={"team": "network"},
+        updateStrategy={"rollingUpdate": {"maxUnavailable": "10%"}},
+    )["DaemonSet"]["spec"]
+
+    pod, metadata = daemons["template"]["spec"], daemons["template"]["metadata"]
+    assert pod["nodeSelector"] == {"kubernetes.io/os": "linux", "rack": "7"}
+    assert (pod["tolerations"], pod["affinity"]) == (tolerations, affinity)
+    assert metadata["annotations"].pop("checksum/config")
+    assert metadata["annotations"] == annotations
+    assert daemons["selector"]["matchLabels"] == {"app.kubernetes.io/name": "ringipam"}
+    assert metadata["labels"] == {"app.kubernetes.io/name": "ringipam", "team": "network"}
+    assert daemons["updateStrategy"] == {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "10%"}}
+    assert rendered(updateStrategy={"type": "OnDelete"})["DaemonSet"]["spec"]["updateStrategy"] == {"type": "OnDelete"}
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+def test_a_parent_chart_switches_the_dependency_on_and_off(tmp_path: Path, enabled: bool) -> None:
+    dependency = {"name": "ringipam", "version": VERSION, "condition": "ringipam.enabled"}
+    parent = {"apiVersion": "v2", "name": "platform", "version": "1.0.0", "dependencies": [dependency]}
+    values = {"ringipam": {"enabled": enabled, "init": "observer", "existingSecret": "ours"}}
+    (tmp_path / "Chart.yaml").write_text(yaml.safe_dump(parent))
+    (tmp_path / "values.yaml").write_text(yaml.safe_dump(values))
+    shutil.copytree(CHART, tmp_path / "charts/ringipam")
+    command = ["helm", "template", "platform", str(tmp_path), "--namespace=kube-system", f"--kubeconfig={os.devnull}"]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+
+    assert done.returncode == 0, done.stderr
+    assert ("kind: DaemonSet" in done.stdout) == enabled
 
 
 def test_changed_settings_restart_the_daemons() -> None:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterator
 from ipaddress import ip_address, ip_network
 
 import pytest
 from cluster import Cluster
-from installed import DAEMONS, IMAGE, INSTALL, NEEDS, Pod, follow, leased, password, pods_of, write_values
+from installed import DAEMONS, IMAGE, INSTALL, NEEDS, PAGE, Pod, follow, leased, password, pods_of, write_values
 from lab import until
 from machine import Machine, powered
 
@@ -78,3 +79,28 @@ def test_changed_values_count_for_new_pods_and_running_pods_and_the_password_sta
     heirs = {pod.address for pod in pods_of(cluster)}
     assert all(ip_address(address) in ip_network("10.56.0.0/13") for address in heirs)
     until("only new pods have addresses", lambda: leased(cluster) == heirs)
+
+
+def test_the_daemons_serve_names_with_dns_among_the_values(cluster: Cluster) -> None:
+    write_values(cluster, subnets=["10.56.0.0/13"], launchArgs=["--dns"], podLabels={"team": "network"})
+    cluster.shell(INSTALL)
+    cluster.kubectl(*DAEMONS, "rollout", "status", "daemonset/ringipam", "--timeout=300s")
+
+    asker, other = pods_of(cluster)
+    lookup = "busybox", "nslookup", "-type=a", f"{other.name}.default.ringipam.internal", "169.254.53.53"
+    assert len(cluster.names("pods", *DAEMONS, "--selector=team=network")) == len(cluster.machines)
+    until("the name is found", lambda: other.address in cluster.kubectl("exec", asker.name, "--", *lookup, check=False))
+
+
+def test_nothing_is_left_after_the_steps_that_remove_ringipam(cluster: Cluster) -> None:
+    """It ends the cluster's network, so it comes last."""
+    (removal,) = re.findall(r"(?m)^node1# (rm .*)", PAGE)
+
+    follow(cluster, "Remove ringipam")
+
+    assert "ringipam" not in cluster.kubectl(*DAEMONS, "get", "daemonsets,configmaps,secrets,serviceaccounts", "-oname")
+    assert "ringipam" not in cluster.kubectl("get", "clusterroles,clusterrolebindings", "-oname")
+    until("the daemons have ended", lambda: not cluster.names("pods", *DAEMONS), 120)
+    for machine in cluster.machines:
+        machine.run(*removal.split())
+        assert "ringipam" not in machine.run("ls", "/etc/cni/net.d", "/opt/cni/bin", "/var/lib")

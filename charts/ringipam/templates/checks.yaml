@@ -7,3 +7,9 @@
 {{- if and .Values.removeDeletedNodes (ne .Values.nameField "spec.nodeName") }}
 {{- fail "removeDeletedNodes needs hosts that have the names of their Nodes: leave nameField alone" }}
 {{- end }}
+{{- if hasKey (default dict .Values.podLabels) "app.kubernetes.io/name" }}
+{{- fail "the DaemonSet finds its pods by the label app.kubernetes.io/name: take it out of podLabels" }}
+{{- end }}
+{{- if not (has (toString (dig "rollingUpdate" "maxSurge" 0 (default dict .Values.updateStrategy))) (list "0" "0%")) }}
+{{- fail "two daemons cannot share a node's port and data: take maxSurge out of updateStrategy" }}
+{{- end }}

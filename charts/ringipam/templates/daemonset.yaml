@@ -1,5 +1,12 @@
 {{- $image := printf "%s:%s" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) }}
-{{- $hasAppArmorField := semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version -}}
+{{- $hasAppArmorField := semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+{{- $annotations := dict "kubectl.kubernetes.io/default-container" "daemon" }}
+{{- if not $hasAppArmorField }}
+{{- $_ := set $annotations "container.apparmor.security.beta.kubernetes.io/daemon" "unconfined" }}
+{{- end }}
+{{- $annotations = mergeOverwrite $annotations (default dict .Values.podAnnotations) }}
+{{- $_ := set $annotations "checksum/config" (include (print .Template.BasePath "/configmap.yaml") . | sha256sum) }}
+{{- $strategy := default dict .Values.updateStrategy -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -12,30 +19,39 @@ spec:
     matchLabels:
       app.kubernetes.io/name: ringipam
   updateStrategy:
-    type: RollingUpdate
+    type: {{ default "RollingUpdate" $strategy.type }}
+    {{- if and $strategy.rollingUpdate (ne (toString $strategy.type) "OnDelete") }}
     rollingUpdate:
-      maxUnavailable: 1
+      {{- toYaml $strategy.rollingUpdate | nindent 6 }}
+    {{- end }}
   template:
     metadata:
       labels:
         app.kubernetes.io/name: ringipam
-      annotations:
-        kubectl.kubernetes.io/default-container: daemon
-        checksum/config: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum | quote }}
-        {{- if not $hasAppArmorField }}
-        container.apparmor.security.beta.kubernetes.io/daemon: unconfined
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
+      annotations:
+        {{- toYaml $annotations | nindent 8 }}
     spec:
       # Before there is a pod network, and whatever is wrong with the node: nothing else has a network without it.
       hostNetwork: true
       dnsPolicy: Default
       priorityClassName: system-node-critical
+      {{- with .Values.tolerations }}
       tolerations:
-        - operator: Exists
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       # So that it sees which network namespaces are in use, and can release those that are gone.
       hostPID: true
+      {{- with .Values.nodeSelector }}
       nodeSelector:
-        kubernetes.io/os: linux
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.affinity }}
+      affinity:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       # It reads the Nodes, to find its peers.
       serviceAccountName: ringipam
       automountServiceAccountToken: true
@@ -131,7 +147,9 @@ spec:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             # Routes need NET_ADMIN, and iptables also NET_RAW. SYS_PTRACE shows the namespace of each process.
-            capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_PTRACE]}
+            # With --dns, port 53 also needs NET_BIND_SERVICE.
+            {{- $forDns := ternary ", NET_BIND_SERVICE" "" (has "--dns" (default list .Values.launchArgs)) }}
+            capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_PTRACE{{ $forDns }}]}
             {{- if $hasAppArmorField }}
             # The runtime's profile would hide these namespaces. Before Kubernetes 1.30, delete this line.
             appArmorProfile: {type: Unconfined}
