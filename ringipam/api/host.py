@@ -54,7 +54,7 @@ class CurrentPools(Request[Plan], frozen=True):
 
 class NamespacePools(Struct, frozen=True):
     names: tuple[str, ...]
-    """At most one for each family. Empty if the plan names none for the namespace."""
+    """In the order in which to try those of each family. Empty if the plan names none for the namespace."""
 
 
 class FindNamespacePools(Request[NamespacePools], frozen=True):
@@ -62,6 +62,8 @@ class FindNamespacePools(Request[NamespacePools], frozen=True):
 
     namespace: str
     timeout_ms: int
+    pod: str = ""
+    """The name of the pod. A pool in which it has a kept address comes first."""
 
 
 CHECKED_MS = 5_000

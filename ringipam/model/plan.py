@@ -38,6 +38,8 @@ POOL_PREFIX, GROUP_PREFIX = "pool/", "group/"
 """The names of documents about pools and groups start with them."""
 ABOUT = "about/"
 """Before such a name, it gives the document with the description. Earlier releases would drop a pool that had one."""
+WHOLE = "whole/"
+"""Before the name of a table's entry, it gives the document with what earlier releases must not see (`Shortening`)."""
 GROUPS_MAX = 500
 NOTIFIED_MAX = 1_024
 TAKEOVER_S, TAKEOVER_S_MIN = 8.0, 6.0
@@ -173,7 +175,14 @@ class Plan(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
 
     def table_documents(self) -> dict[str, str]:
         """The entries of `tables` as documents, by name."""
-        return {name: _entry_document(entry) for name, entry in self.tables.items()}
+        documents = {}
+        for name, entry in self.tables.items():
+            table = TABLES.get(name.partition("/")[0])
+            short = table.shortening.shorten(entry, self) if table and table.shortening else entry
+            documents[name] = _entry_document(short)
+            if short != entry:
+                documents[WHOLE + name] = _entry_document(entry)
+        return documents
 
     def descriptions(self) -> dict[str, str]:
         """The further documents with the descriptions. Like all documents, they are ASCII."""
@@ -225,6 +234,14 @@ def description_in(contents: Mapping[str, str], name: str) -> str:
     return ""
 
 
+class Shortening(NamedTuple):
+    """For entries that an earlier release would misread. It reads a short form, and leaves the whole entry alone."""
+
+    shorten: Callable[[Any, Plan], Struct]
+    restore: Callable[[Any, Any, Mapping[str, str]], Any]
+    """Gets the short form, the whole entry and all documents. An earlier release may have changed all but the whole."""
+
+
 class Table(NamedTuple):
     """A further table of the plan, such as `[keep.NAME]`. Each entry is the document `keep/NAME`.
 
@@ -236,6 +253,7 @@ class Table(NamedTuple):
     """How many entries it can have."""
     check: Callable[[Any, Plan], Struct]
     """Gets an operator's entry, and the pools and groups beside it. Returns what to store, or raises RequestError."""
+    shortening: Shortening | None = None
 
 
 TABLES: dict[str, Table] = {}
@@ -244,7 +262,22 @@ TABLES: dict[str, Table] = {}
 
 def table_prefixes() -> tuple[str, ...]:
     """The names of the documents of all `TABLES` start with one of these."""
-    return tuple(f"{kind}/" for kind in TABLES)
+    return *(f"{kind}/" for kind in TABLES), *(f"{WHOLE}{kind}/" for kind, one in TABLES.items() if one.shortening)
+
+
+def entry_name(document: str) -> str:
+    """Return the name of the pool, group or entry to which a document of the plan belongs, such as `pool/web`."""
+    return document.removeprefix(ABOUT).removeprefix(WHOLE)
+
+
+def whole_document(contents: Mapping[str, str], name: str) -> str:
+    """Return a document of the plan, with what was left out for earlier releases."""
+    table = TABLES.get(name.partition("/")[0])
+    if table and table.shortening and WHOLE + name in contents:
+        with suppress(DecodeError):
+            short, whole = (json.decode(contents[one], type=table.form) for one in (name, WHOLE + name))
+            return _entry_document(table.shortening.restore(short, whole, contents))
+    return contents[name]
 
 
 def read_table(contents: Mapping[str, str], kind: str, form: type[S]) -> dict[str, S]:
@@ -252,7 +285,7 @@ def read_table(contents: Mapping[str, str], kind: str, form: type[S]) -> dict[st
     prefix, found = f"{kind}/", {}
     for name in sorted(name for name in contents if name.startswith(prefix)):
         with suppress(DecodeError):
-            found[name.removeprefix(prefix)] = json.decode(contents[name], type=form)
+            found[name.removeprefix(prefix)] = json.decode(whole_document(contents, name), type=form)
     return found
 
 

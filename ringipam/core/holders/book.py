@@ -125,8 +125,8 @@ class LeaseBook:
         self.by_number: SortedDict = SortedDict({lease.lease: lease for lease in found})
         self.changed: dict[str, bool] = {}
         """Leases that began, ended or got other labels since the last copy: number → whether it began since then."""
-        self.on_change: Callable[[Lease], None] | None = None
-        """Called with each lease that begins, ends or gets other labels."""
+        self.on_change: set[Callable[[Lease], None]] = set()
+        """Called in any order with each lease that begins, ends or gets other labels."""
         self.is_urgent = False
         """Whether `changed` must be copied at once. A claim or a block is urgent: its user outlasts a reboot, and may
         never ask again. The next lease of a vacated address is urgent too: a replica would bring back the old lease."""
@@ -173,8 +173,8 @@ class LeaseBook:
             self.lasting[lease.lease] = lease
         if lease.class_ == BLOCK:
             self._index_block(lease)
-        if self.on_change:
-            self.on_change(lease)
+        for note in self.on_change:
+            note(lease)
 
     def _index_block(self, lease: Lease) -> None:
         self._blocks[lease.at] = lease
@@ -190,8 +190,8 @@ class LeaseBook:
             self.lasting[lease.lease] = lease
         if lease.class_ == BLOCK:
             self._blocks[lease.at] = lease
-        if self.on_change:
-            self.on_change(lease)
+        for note in self.on_change:
+            note(lease)
 
     def remove(self, lease: Lease) -> None:
         del self.by_number[lease.lease]
@@ -208,8 +208,8 @@ class LeaseBook:
         if lease.class_ == BLOCK:
             del self._blocks[lease.at]
             self._blocked.discard(*lease.block.range)
-        if self.on_change:
-            self.on_change(lease)
+        for note in self.on_change:
+            note(lease)
 
     def forget_changes(self) -> None:
         self.changed.clear()

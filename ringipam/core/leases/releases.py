@@ -138,12 +138,15 @@ class Releases(Part):
         if self.table.end(lease) and (self._allocator.requests.open or self._demand.is_short):
             self.effects.retry_requests = True
 
-    def drop_spare_gateways(self, span: Range) -> None:
-        """Release each CNI gateway of a span that is alone in its subnet, and on no interface."""
+    def spare_gateways(self, span: Range) -> list[Lease]:
+        """The CNI gateways of a span that are alone in their subnets, and on no interface."""
         if self.history.on_hold or not self.unleased.is_watched:
-            return
+            return []
         leases = self.holders.leases_within(*span)
         others = [lease.at for lease in leases if not is_cni_gateway(lease)]
-        for gateway in filter(is_cni_gateway, leases):
-            if gateway.at not in self.unleased.leased_own and not any(at in gateway.block.range for at in others):
-                self.drop(gateway)
+        unused = (one for one in filter(is_cni_gateway, leases) if one.at not in self.unleased.leased_own)
+        return [one for one in unused if not any(at in one.block.range for at in others)]
+
+    def drop_spare_gateways(self, span: Range) -> None:
+        for gateway in self.spare_gateways(span):
+            self.drop(gateway)

@@ -30,7 +30,7 @@ from ringipam.model.closed import read_closed
 from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 from ringipam.model.mac import MAC
 from ringipam.model.machine import DHCP, MACHINE, Machine, as_device, read_machine, read_subnets
-from ringipam.model.plan import Plan, overlaps, read_documents, table_prefixes, without_contested
+from ringipam.model.plan import WHOLE, Plan, overlaps, read_documents, table_prefixes, without_contested
 
 BY_OPERATORS = "pool/", "group/", MACHINE
 """The prefixes of the documents that operators change. Hosts write all other documents."""
@@ -439,11 +439,12 @@ class SharedDocuments:
 
     def _conflict(self, name: str) -> str:
         hosts = [name_of(version.writer) for version in self.documents[name]]
+        entry = name.removeprefix(WHOLE).replace("/", " ")
         advice = "compare with `ringipam export`, then `ringipam apply` the right plan"
         if name.startswith(MACHINE):
             advice = "see `ringipam machine list`, and repeat the right change"
         return (
-            f"the {name.replace('/', ' ')} was changed on {' and '.join(hosts)} at the same time, and the change of"
+            f"the {entry} was changed on {' and '.join(hosts)} at the same time, and the change of"
             f" {hosts[0]} is in effect: {advice}"
         )
 

@@ -41,10 +41,12 @@ from ringipam.model.plan import (
     Plan,
     check_groups_elsewhere,
     description_in,
+    entry_name,
     pool_named,
     read_documents,
     shown_tables,
     table_prefixes,
+    whole_document,
 )
 
 SEARCH_MS, CHECK_MS = 3_000, 100
@@ -225,7 +227,7 @@ class Planner(Part):
         ]
         if not verb.dry_run:
             self._write(verb, plan, {name: after.get(name, "") for name in changed}, after)
-        names = sorted({name.removeprefix(ABOUT) for name in changed} & {*before, *after})
+        names = sorted(set(map(entry_name, changed)) & {*before, *after})
         shown = [ChangeReport(name, _decoded(before, name), _decoded(after, name)) for name in names]
         notes = self.groups.notes(plan, changed)
         if hosts := ", ".join(sorted(set(map(name_of, silent)))):
@@ -275,9 +277,9 @@ class Planner(Part):
 
 def _decoded(contents: Mapping[str, str], name: str) -> dict[str, object] | None:
     """The content of a document, with its description. An invalid document is shown as text."""
-    if (content := contents.get(name)) is None:
+    if name not in contents:
         return None
-    description = description_in(contents, name)
+    content, description = whole_document(contents, name), description_in(contents, name)
     try:
         return json.decode(content, type=dict[str, object]) | ({"description": description} if description else {})
     except DecodeError:

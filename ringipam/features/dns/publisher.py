@@ -116,7 +116,7 @@ class Publisher(Part):
         self._nonce = self.rng.bits64() >> 1 | 1
         self._stale = dict.fromkeys((*self.leases.addresses(), *self._containers))
         self._update()
-        self.leases.on_change = self._lease_changed
+        self.leases.on_change.add(self._lease_changed)
         self._expiring.after(WANTED_MS)
         self._held_until_ms = (
             self.effects.now + ENGINES_MS if self._waiting.open else self.settings.started_ms + START_MS
@@ -126,7 +126,7 @@ class Publisher(Part):
     def _expire(self) -> None:
         self._wanted_until_ms = {peer: ms for peer, ms in self._wanted_until_ms.items() if ms > self.effects.now}
         if not self._wanted_until_ms:
-            self.leases.on_change = None
+            self.leases.on_change.discard(self._lease_changed)
             self._nonce, self._table, self._records, self._stale, self._left_out = 0, {}, 0, {}, {}
             self._changes.clear()
             self._containers, self._held = {}, {}

@@ -21,7 +21,7 @@ from ringipam.core.timers import TICK_MS
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import Cidr
 from ringipam.model.names import names_text
-from ringipam.model.plan import ABOUT, GROUP_PREFIX, POOL_PREFIX, Plan, table_prefixes
+from ringipam.model.plan import ABOUT, GROUP_PREFIX, POOL_PREFIX, Plan, entry_name, table_prefixes
 
 NAMES_MAX = 5
 """How many hosts, ranges or entries of the plan a line names. It counts the others."""
@@ -124,7 +124,7 @@ class Chronicle(Part):
             return
         entries = _grouped(
             ("added" if name not in before else "changed" if name in after else "removed", name.replace("/", " "))
-            for name in {name.removeprefix(ABOUT) for name in documents}
+            for name in set(map(entry_name, documents))
         )
         hosts = sorted(name_of(self.shared.documents[name][0].writer) for name in documents)
         changes = "; ".join(f"{how} {names_text(names, NAMES_MAX)}" for how, names in sorted(entries.items()))

@@ -18,7 +18,7 @@ from ringipam.errors import NotReadyError
 from ringipam.features.pods.keeper import knows_documents
 from ringipam.features.pods.requests import ChooseKept, Chosen
 from ringipam.features.pods.stays import SERVICE, Service, Stays, asking_service
-from ringipam.features.pods.tables import best_match
+from ringipam.features.pods.tables import best_match, first_pools
 from ringipam.model.address import Range
 
 AGAIN_MS = 100
@@ -55,16 +55,32 @@ class Choices(Part):
 
     def _answer(self, verb: Question) -> Chosen | NamespacePools | None:
         """None means wait."""
-        if isinstance(verb, ChooseKept):
-            return self._choose(verb)
-        found = best_match(verb.namespace, ((one.match, one.pools) for one in self._stays.namespaces))
-        return NamespacePools(found or ()) if found or knows_documents(self._peer) else None
+        return self._choose(verb) if isinstance(verb, ChooseKept) else self._pools(verb)
 
     def _too_late(self, verb: Question) -> Answer:
         if isinstance(verb, ChooseKept) and not any(map(self._keeping, verb.verb.requests)):
             return Chosen(verb.verb)  # the allocator says why this host issues nothing
         what = "which addresses are kept" if isinstance(verb, ChooseKept) else "the pools of namespaces"
         return NotReadyError(f"this host has not learned {what} from another host yet: see `ringipam status`")
+
+    # ── pools ────────────────────────────────────────────────────────────────────────────────────
+
+    def _pools(self, verb: FindNamespacePools) -> NamespacePools | None:
+        names = best_match(verb.namespace, ((one.match, one.pools) for one in self._stays.namespaces))
+        if not names:
+            return NamespacePools(()) if knows_documents(self._peer) else None
+        first, pod = first_pools(names, self.shared.plan), f"{verb.namespace}/{verb.pod}"
+        if len(first) < len(names) or len(set(first.values())) == len(names) or self._stays.rule(pod) is None:
+            return NamespacePools(names)
+        kept = [at for at, service in self.pools.kept.items() if service == pod]
+        if not kept and not knows_documents(self._peer):
+            return None
+
+        def rank(name: str) -> tuple[int, bool]:
+            """The families keep their order, as the number of its set is part of a kept address."""
+            return names.index(first[name]), not any(at in self.shared.plan.pool[name].subnet.range for at in kept)
+
+        return NamespacePools(tuple(sorted(names, key=rank)))
 
     # ── kept addresses ───────────────────────────────────────────────────────────────────────────
 
@@ -80,7 +96,22 @@ class Choices(Part):
             claimed += [chosen.address] if isinstance(chosen, ClaimAddress) else []
         if not name and self._is_catching_up():
             return None
-        return Chosen(replace(verb.verb, requests=tuple(requests)), tuple(claimed), name)
+        held = next(filter(None, map(self._why_held_here, claimed)), "")
+        return Chosen(replace(verb.verb, requests=tuple(requests)), tuple(claimed), name, held)
+
+    def _why_held_here(self, address: int) -> str:
+        """If a container of this host has the lease of a kept address: how it may have come here, and what ends it."""
+        if (lease := self.leases.at(address)) is None or lease.via != "cni" or lease.class_ != "container":
+            return ""
+        step = f"If its container is gone, run `ringipam release {lease.id}` on this host"
+        if self.holders.is_former_peer(owner := self.possession.ring.at(address).owner):
+            return (
+                f"This host has lost its data, and got that lease back from a copy. {step}. Then check `ringipam list`,"
+                f" and run `ringipam remove-peer {owner} --off`"
+            )
+        if self.former.peers and lease.since.timestamp() < self.settings.started_ms // 1000:
+            return f"This host has lost its data once, and may have got that lease back from a copy. {step}"
+        return step
 
     def _is_catching_up(self) -> bool:
         """Whether the tables are about to arrive. A host that is cut off goes on with those that it has."""
@@ -92,7 +123,7 @@ class Choices(Part):
     def _keeping(self, verb: Allocate | ClaimAddress) -> Service | None:
         """Return the service of a request, if a table keeps its address."""
         service = asking_service(verb.labels) if isinstance(verb, Allocate) and is_by_ring(verb) else None
-        return service if service is not None and self._stays.rule(service) is not None else None
+        return service if service is not None and self._stays.rule(service.name) is not None else None
 
     def _request(self, verb: Allocate, service: Service) -> Allocate | ClaimAddress | None:
         """Return what to ask for instead; None to wait."""

@@ -13,7 +13,7 @@ import trio
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll
 from ringipam.api.request import Answer, Verb
 from ringipam.core.peer import Peer
-from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.features.pods.choices import is_by_ring
 from ringipam.features.pods.keeper import knows_documents
 from ringipam.features.pods.requests import ChooseKept, Chosen, NoteKept
@@ -67,10 +67,10 @@ class KeepingAsker:
             answer = await answer_to(self._asker, chosen.verb)
         except InUseError as error:
             raise InUseError(_explained(error, chosen), **error.details) from None
-        except RequestTimeoutError as error:
+        except (NoSpaceError, RequestTimeoutError) as error:
             if not chosen.claimed:
                 raise
-            # After a timeout, CNI's STATUS would report that no pod of this host can get an address.
+            # CNI would go on to the next pool, or its STATUS would report that no pod of this host can get an address.
             raise NotReadyError(_explained(error, chosen), **error.details) from None
         if chosen.service and (new := tuple(one.lease for one in answer.leased if one.new)):
             # The caller must learn of its leases, if only to release them. A missing document is restored later.
@@ -92,4 +92,10 @@ def _explained(error: RingIpamError, chosen: Chosen) -> str:
         reason = reason.replace(holder["id"], f"the container {holder['id'][:12]}")
     if any(words in reason for words in RESTS):
         return f"{name} waits for its kept {kept}, which rests for 30 s after the removal of a host: try again"
+    if isinstance(error, NoSpaceError):
+        reason = f"this host finds no room for its gateway, or for another address of the pod: {reason}"
+    elif isinstance(holder, dict) and chosen.advice:
+        reason += f". {chosen.advice}"
+    elif isinstance(holder, dict) and SANDBOX_ID.fullmatch(str(holder["id"])):
+        reason += f". If that is gone, run `ringipam release {holder['id']}` on {holder['host']}"
     return f"{name} waits for its kept {kept}: {reason}. `ringipam kept forget {name}` gives it another address"

@@ -87,7 +87,7 @@ class Keeper(Part):
             service, stay = keeping_service(lease), self._stays.all.get(lease.at)
             if service is None or (stay is not None and stay.service == service) or self._stays.of(service):
                 continue
-            if self._stays.rule(service) is not None and self._owns(lease.at):
+            if self._stays.rule(service.name) is not None and self._owns(lease.at):
                 self._keep(lease.at, service)
 
     def _owns(self, address: int) -> bool:
@@ -99,7 +99,7 @@ class Keeper(Part):
         is_used = keeping_service(self.leases.at(address)) == stay.service
         if stay.is_forgotten:
             return stay if is_used else None
-        if (rule := self._stays.rule(stay.service)) is None:
+        if (rule := self._stays.rule(stay.service.name)) is None:
             return None
         if is_used:
             return Stay(stay.service)
@@ -133,7 +133,7 @@ class Keeper(Part):
         rows = []
         for address in sorted(addresses, key=lambda at: (self._stays.all[at].service, at)):
             stay = self._stays.all[address]
-            service, rule, since = stay.service, self._stays.rule(stay.service), stay.idle_since
+            service, rule, since = stay.service, self._stays.rule(stay.service.name), stay.idle_since
             host = name_of(self.possession.ring.at(address).owner) or None
             times = (_time(since), _time(since + (rule.seconds if rule else 0))) if since else (None, None)
             rows.append(

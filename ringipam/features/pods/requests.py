@@ -48,6 +48,8 @@ class Chosen(Struct, frozen=True):
     """The kept addresses that it claims."""
     service: str = ""
     """The name of the pod, if it keeps its addresses."""
+    advice: str = ""
+    """What to tell the pod if a lease of this host is in the way of a claim."""
 
 
 class ChooseKept(Request[Chosen], frozen=True):

@@ -18,7 +18,7 @@ from ringipam.features.pods.tables import KEEP, NAMESPACES, Keep, Namespaces, be
 from ringipam.model.address import address_text, parse_address
 from ringipam.model.attachment import INTERFACE, NAMESPACE, NETWORK, POD, SET
 from ringipam.model.lease import LABEL_LENGTH_MAX, Lease
-from ringipam.model.plan import DOCUMENT_LENGTH_MAX, read_table
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX, POOL_PREFIX, WHOLE, read_table
 
 SERVICE = "ringipam.service"
 """The label of a lease whose address is kept. It has the name of the service."""
@@ -88,7 +88,7 @@ class Stays:
         for name in names:
             if name.startswith(STAYS):
                 has_moved |= self._read_stay(name)
-            has_tables |= name.startswith((f"{KEEP}/", f"{NAMESPACES}/"))
+            has_tables |= name.startswith((f"{KEEP}/", f"{NAMESPACES}/", WHOLE, POOL_PREFIX))
         if has_tables:
             self.keep = list(read_table(self._shared.contents, KEEP, Keep).values())
             self.namespaces = list(read_table(self._shared.contents, NAMESPACES, Namespaces).values())
@@ -129,9 +129,9 @@ class Stays:
         """The addresses of a service, the one that was used last first. After a partition, there can be several."""
         return sorted(self._addresses.get(service, ()), key=lambda at: (-(self.all[at].idle_since or TIME_MAX_S), at))
 
-    def rule(self, service: Service) -> Keep | None:
-        """The table by which a service keeps its address."""
-        return best_match(service.name, ((one.pods, one) for one in self.keep))
+    def rule(self, name: str) -> Keep | None:
+        """The table by which the service with this name keeps its address."""
+        return best_match(name, ((one.pods, one) for one in self.keep))
 
     @property
     def is_full(self) -> bool:

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 from typing import TypeVar
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from ringipam.errors import RequestError
-from ringipam.model.plan import Plan, Table
+from ringipam.model.plan import POOL_PREFIX, Plan, Shortening, Table, read_documents
 from ringipam.model.text import probably_meant, typed
 
 KEEP, NAMESPACES = "keep", "namespaces"
 ENTRIES_MAX = 100
+POOLS_MAX = 16
+"""An ADD can wait 3 s at each full pool, and has a minute."""
 UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 KEEP_S_MAX = 365 * 86_400
 WORD = "[A-Za-z0-9_.*?-]+"
@@ -42,6 +45,7 @@ class Namespaces(Struct, frozen=True, forbid_unknown_fields=True):
 
     match: tuple[str, ...]
     pools: tuple[str, ...]
+    """A pod gets one address of each family, from the first pool that has room."""
 
 
 def best_match(name: str, candidates: Iterable[tuple[tuple[str, ...], T]]) -> T | None:
@@ -88,9 +92,35 @@ def _check_namespaces(entry: Namespaces, plan: Plan) -> Namespaces:
             raise RequestError(f"there is no pool {name[:80]!r}: {advice}")
         if not pool.managed or pool.unique_by != "ring":
             raise RequestError(f"the pool {name} is not managed, or unique by routes: choose another one")
-    if not entry.pools or len({plan.pool[name].subnet.family for name in entry.pools}) < len(entry.pools):
-        raise RequestError("pools names one pool, or one for IPv4 and one for IPv6")
+        if entry.pools.count(name) > 1:
+            raise RequestError(f"pools names {name} twice")
+    if not 0 < len(entry.pools) <= POOLS_MAX:
+        raise RequestError(f"pools names 1 to {POOLS_MAX} pools, not {len(entry.pools)}")
     return entry
 
 
-OF_PODS = {KEEP: Table(Keep, ENTRIES_MAX, _check_keep), NAMESPACES: Table(Namespaces, ENTRIES_MAX, _check_namespaces)}
+def first_pools(names: Iterable[str], plan: Plan) -> dict[str, str]:
+    """Return for each of these pools the first one of its family. Pools that the plan lacks are left out."""
+    first: dict[int, str] = {}
+    return {name: first.setdefault(plan.pool[name].subnet.family, name) for name in names if name in plan.pool}
+
+
+def _without_further_pools(entry: Namespaces, plan: Plan) -> Namespaces:
+    """A host of release 0.4 gives a pod an address of each pool that it sees."""
+    return replace(entry, pools=tuple(dict.fromkeys(first_pools(entry.pools, plan).values())))
+
+
+def _with_further_pools(short: Namespaces, whole: Namespaces, contents: Mapping[str, str]) -> Namespaces:
+    """Further pools count while they exist and their first pool is named. An `apply` of release 0.4 can end both."""
+    documents = (POOL_PREFIX + name for name in whole.pools)
+    plan = read_documents({name: contents[name] for name in documents if name in contents})
+    pools = [name for name, first in first_pools(whole.pools, plan).items() if first in short.pools]
+    return replace(short, pools=tuple(dict.fromkeys((*pools, *short.pools))))
+
+
+OF_PODS = {
+    KEEP: Table(Keep, ENTRIES_MAX, _check_keep),
+    NAMESPACES: Table(
+        Namespaces, ENTRIES_MAX, _check_namespaces, Shortening(_without_further_pools, _with_further_pools)
+    ),
+}

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import trio
 
+from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.errors import NoSpaceError, NotReadyError, OutOfRangeError, RequestTimeoutError, RingIpamError
 from ringipam.host import Resolver
 from ringipam.kernel.routes import may_change_routes
@@ -34,7 +35,17 @@ from ringipam.runtimes.cni.errors import (
 from ringipam.runtimes.cni.issuer import ADD_MS, Issuer, address_request
 from ringipam.runtimes.cni.leftovers import Leftovers
 from ringipam.runtimes.cni.netns import is_quick
-from ringipam.runtimes.cni.ranges import Ipam, RangeSet, is_by_namespace, range_with, read_ipam, read_sets, uses_default
+from ringipam.runtimes.cni.pools import PoolIssuer
+from ringipam.runtimes.cni.ranges import (
+    Ipam,
+    Pod,
+    RangeSet,
+    is_by_namespace,
+    range_with,
+    read_ipam,
+    read_sets,
+    uses_default,
+)
 from ringipam.runtimes.cni.requested import read_args, read_requested, split_args, valid_attachments
 from ringipam.runtimes.cni.status import check_node
 from ringipam.runtimes.cni.tombstones import Tombstones
@@ -140,7 +151,7 @@ class Plugin:
     async def _try_add(self, call: Call, network: NetworkConfig) -> bytes:
         if not self.tombstones.empty:
             await self.tombstones.clear()
-        ipam = await read_ipam(network, self._leases.asker, ADD_MS, _pod_namespace(call, network))
+        ipam = await read_ipam(network, self._leases.asker, ADD_MS, _pod(call, network))
         args = read_args(call.args)
         sets = await self._sets(network, ipam)
         requested = read_requested(network, args, sets)
@@ -161,16 +172,16 @@ class Plugin:
             await self._check_ended(call, before)
             if NETNS_ID not in labels and is_quick(call.netns) and self._leases.machine.at(call.netns) is None:
                 await self._check_elsewhere(call, before)
-            requests = [
-                address_request(call.container, ipam, ranges, requested[index], {**labels, SET: str(index)}, before)
-                for index, ranges in enumerate(sets)
-            ]
-            try:
-                issued = await self._issuer.issue(sets, requests)
-            except (NoSpaceError, RequestTimeoutError) as error:
-                self._exhausted[network.name] = trio.current_time() + EXHAUSTED_S, error.message
-                raise
-            self._exhausted.pop(network.name, None)
+
+            def request(index: int, ranges: RangeSet) -> Allocate | ClaimAddress:
+                return address_request(
+                    call.container, ipam, ranges, requested[index], {**labels, SET: str(index)}, before
+                )
+
+            if ipam.pools:  # a full pool concerns one namespace, so STATUS does not report it
+                issued = await PoolIssuer(self._issuer, self._leases, ipam, request, before).issue(sets, requested)
+            else:
+                issued = await self._issue(network, sets, [request(*each) for each in enumerate(sets)])
             kept = {lease.lease for lease, _ in issued}
             await self._leases.release_all(lease for lease in before if lease.lease not in kept)
             return results.result(network, issued, routes, dns)
@@ -183,6 +194,17 @@ class Plugin:
                 if (restored := await self._leases.held(call, network.name)) == held:
                     raise
             return await attach(restored)
+
+    async def _issue(
+        self, network: NetworkConfig, sets: Sequence[RangeSet], requests: Sequence[Allocate | ClaimAddress]
+    ) -> results.Issued:
+        try:
+            issued = await self._issuer.issue(sets, requests)
+        except (NoSpaceError, RequestTimeoutError) as error:
+            self._exhausted[network.name] = trio.current_time() + EXHAUSTED_S, error.message
+            raise
+        self._exhausted.pop(network.name, None)
+        return issued
 
     async def _namespace(self, call: Call) -> str:
         """Return the container's network namespace, or "" if it cannot be identified for sure.
@@ -276,7 +298,7 @@ class Plugin:
     async def _check(self, call: Call, network: NetworkConfig) -> None:
         """Compare the leases with prevResult. Addresses from other plugins are ignored."""
         told = results.read_prev_result(network)
-        ipam = await read_ipam(network, self._leases.asker, namespace=_pod_namespace(call, network))
+        ipam = await read_ipam(network, self._leases.asker, pod=_pod(call, network))
         sets = await self._sets(network, ipam)
         async with self._leases.locks.of(call.container):
             held = await self._leases.held(call, network.name)
@@ -336,9 +358,10 @@ class Plugin:
         self._exhausted.pop(network.name, None)
 
 
-def _pod_namespace(call: Call, network: NetworkConfig) -> str:
-    """Return the Kubernetes namespace that chooses the pools, or ""."""
-    return split_args(call.args).get("K8S_POD_NAMESPACE", "") if is_by_namespace(network) else ""
+def _pod(call: Call, network: NetworkConfig) -> Pod | None:
+    """Return the pod of a call, if its Kubernetes namespace chooses the pools."""
+    args = split_args(call.args) if is_by_namespace(network) else {}
+    return Pod(namespace, args.get("K8S_POD_NAME", "")) if (namespace := args.get("K8S_POD_NAMESPACE")) else None
 
 
 def _parent(network: NetworkConfig) -> str:

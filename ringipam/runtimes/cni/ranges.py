@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import combinations
+from typing import NamedTuple
 
 from ringipam.api.host import FindNamespacePools, NamespacePools
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.model.address import SUBNET_SIZE_MIN, Cidr, Range, parse_address, parse_cidr, to_address
-from ringipam.model.plan import SETTLE_S, check_settle
+from ringipam.model.plan import SETTLE_S, Pool, check_settle
 from ringipam.runtimes.cni.call import CONFIGS_CACHED, NetworkConfig, Section, wrong
 from ringipam.runtimes.cni.errors import about
 from ringipam.server.questions import planned_pool
@@ -56,13 +57,18 @@ RangeSet = tuple[AddressRange, ...]
 """It gives one address, from the first of its ranges that has a free one."""
 
 
+class Pod(NamedTuple):
+    namespace: str
+    name: str
+
+
 class Ipam(Section):
     """The part `ipam` of a configuration."""
 
-    def __init__(self, data: object, *, is_of_pools: bool = False) -> None:
+    def __init__(self, data: object, pools: Mapping[Cidr, str] | None = None) -> None:
         super().__init__(data, "ipam")
-        self.is_of_pools = is_of_pools
-        """Whether its `ranges` stand for the pools of a namespace."""
+        self.pools = pools or {}
+        """If its `ranges` stand for the pools of a namespace: their names, by subnet."""
         settle = self.data.get("settle", SETTLE_S)
         if (unique_by := self.text("uniqueBy")) not in ("", "ring", "routes"):
             raise wrong("ipam.uniqueBy", "ring or routes", unique_by)
@@ -74,15 +80,18 @@ class Ipam(Section):
         """How long to wait for the routes of other hosts, or 0 if the ring decides."""
 
 
-async def read_ipam(network: NetworkConfig, asker: Asker, timeout_ms: int = 0, namespace: str = "") -> Ipam:
+async def read_ipam(network: NetworkConfig, asker: Asker, timeout_ms: int = 0, pod: Pod | None = None) -> Ipam:
     """Return `ipam`, with the subnet and gateway of its `pool`. `timeout_ms` is for `planned_pool`.
 
-    If the plan has pools for the `namespace`, they replace all that `ipam` says about addresses.
+    If the plan has pools for the namespace of the `pod`, they replace all that `ipam` says about addresses.
     """
     ipam, name = _written_ipam(network)
-    if namespace and (ranges := await _ranges_of(namespace, asker, timeout_ms)):
+    if pod and (pools := await _pools_of(pod, asker, timeout_ms)):
         rest = {key: value for key, value in ipam.data.items() if key not in (*RANGE_KEYS, *BY_ROUTES, "pool")}
-        return Ipam(rest | {"ranges": ranges}, is_of_pools=True)
+        sets: dict[int, list[dict[str, str]]] = {}
+        for one in pools.values():
+            sets.setdefault(one.subnet.family, []).append({"subnet": one.cidr, "gateway": one.gateway})
+        return Ipam(rest | {"ranges": list(sets.values())}, {one.subnet: name for name, one in pools.items()})
     if isinstance(ipam, Ipam):
         return ipam
     if ipam.text("subnet"):
@@ -95,15 +104,14 @@ async def read_ipam(network: NetworkConfig, asker: Asker, timeout_ms: int = 0, n
     return Ipam({"gateway": pool.gateway} | ipam.data | shared)
 
 
-async def _ranges_of(namespace: str, asker: Asker, timeout_ms: int) -> list[list[dict[str, str]]]:
-    """Return the pools of a namespace in the form of `ipam.ranges`."""
-    answer = await asker.ask(FindNamespacePools(namespace, timeout_ms))
+async def _pools_of(pod: Pod, asker: Asker, timeout_ms: int) -> dict[str, Pool]:
+    """Return the pools of a pod's namespace by name, in the order in which to try them."""
+    answer = await asker.ask(FindNamespacePools(pod.namespace, timeout_ms, pod.name))
     assert isinstance(answer, NamespacePools)
     try:
-        pools = [await planned_pool(asker, name, timeout_ms) for name in answer.names]
+        return {name: await planned_pool(asker, name, timeout_ms) for name in answer.names}
     except NotFoundError as error:  # an older host has applied a plan without it
-        raise RequestError(f"the namespace {namespace}: {error.message}") from None
-    return [[{"subnet": pool.cidr, "gateway": pool.gateway}] for pool in pools]
+        raise RequestError(f"the namespace {pod.namespace}: {error.message}") from None
 
 
 def is_by_namespace(network: NetworkConfig) -> bool:
@@ -139,7 +147,7 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
     if ipam.text("subnet"):
         sets.append((replace(_range_of(ipam, gateway), is_implied=bool(ipam.text("pool"))),))
     listed = _sets(ipam, "ranges", gateway)
-    sets += [(replace(ranges[0], is_implied=True),) for ranges in listed] if ipam.is_of_pools else listed
+    sets += [tuple(replace(one, is_implied=True) for one in ranges) for ranges in listed] if ipam.pools else listed
     if ipam.settle_ms and (not sets or any(len(ranges) > 1 for ranges in sets)):
         raise RequestError("with uniqueBy routes, ipam names one subnet for each address")
     if ends := ipam.get("excludeEnds", int, "a number"):
@@ -163,7 +171,7 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
 
 def uses_default(ipam: Ipam, sets: Sequence[RangeSet]) -> bool:
     """Whether the sets are the default subnets, as the configuration names no subnet or pool."""
-    return sets[0][0].is_implied and not (ipam.text("pool") or ipam.is_of_pools)
+    return sets[0][0].is_implied and not (ipam.text("pool") or ipam.pools)
 
 
 def main_keys(network: NetworkConfig) -> dict[str, object]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import signal
 import sys
 import tomllib
@@ -77,9 +78,9 @@ class Node:
         self.machine.run("ip", "netns", "add", sandbox, check=False)  # it exists if an ADD is repeated
         return [one["address"].partition("/")[0] for one in self.runtime.add(self.attachment(sandbox, pod))["ips"]]
 
-    def attempt(self, sandbox: str) -> list[str]:
+    def attempt(self, sandbox: str, pod: str = "db/pg-0") -> list[str]:
         try:
-            return self.start(sandbox)
+            return self.start(sandbox, pod)
         except PluginError as error:
             if error.code != 11:
                 raise
@@ -126,7 +127,7 @@ def test_a_pod_moves_with_both_addresses_once_its_predecessor_has_stopped(pair: 
     refusal = two.refusal("new")
     assert refusal.code == 11
     assert refusal.msg.count("db/pg-0 waits") == refusal.msg.count("is in use by the container 0123456789ab on h1") == 1
-    assert "`ringipam kept forget db/pg-0`" in refusal.msg
+    assert f"`ringipam release {old}` on h1. `ringipam kept forget db/pg-0`" in refusal.msg
 
     one.stop(old)
     assert "db/pg-0" in json.loads(two.machine.http("GET", f"/v1/why?address={addresses[0]}")[1])["free"]
@@ -170,6 +171,16 @@ def test_two_namespaces_get_their_pools_and_a_third_the_default(pair: list[Node]
     await_answer(one.machine, of_b[0])
     two.machine.run("ip", "netns", "exec", "b", "iptables", "-A", "INPUT", "!", "-s", of_a[0], "-j", "DROP")
     await_answer(one.machine, of_b[0], "a")  # so it was not masqueraded
+
+
+def test_a_namespace_goes_on_to_its_next_pool_until_all_are_full(pair: list[Node]) -> None:
+    node = pair[0]
+    pools = '[pool.job1]\ncidr = "10.32.8.0/30"\n[pool.job2]\ncidr = "10.32.7.0/30"\n'
+    plan = f'{PLAN}\n{pools}[namespaces.jobs]\nmatch = ["jobs"]\npools = ["job1", "job2"]\n'
+    apply(node.machine, plan)
+
+    assert [pool_of(node.start(f"job{n}", f"jobs/job{n}")[0], plan) for n in range(2)] == ["job1", "job2"]
+    assert re.match(r"no room in the pool job1 \(.*\) or job2 \(", node.refusal("job2", "jobs/job2").msg)
 
 
 def test_a_bridge_with_a_gateway_cannot_choose_by_namespace(pair: list[Node]) -> None:
@@ -228,19 +239,140 @@ def test_a_podman_container_returns_on_another_host_after_others_have_exhausted_
         assert two.pings("other", address.partition("/")[0])
 
 
+def test_a_replaced_node_says_how_its_pod_gets_the_kept_address_again(site: Site) -> None:
+    launch(site, PLAN)
+    first, _, replaced = site.machines
+    node, old = Node(replaced), "0123456789abcdef" * 4
+    (address,) = node.start(old)
+    until("h1 knows of it", lambda: address in kept(first))
+
+    def is_copied() -> bool:
+        assert replaced.stop() == 0
+        is_listed = f"{address}/" in first.cli("list", "--cluster", check=False)
+        if is_listed:
+            shutil.rmtree(replaced.data)
+        replaced.launch("--init", "observer", "--iprange", RANGE6, *site.peers_of(replaced))
+        return is_listed
+
+    until("the lease has outlived the data", is_copied, 120)
+    until("the lease is back", lambda: any(one["id"] == old for one in replaced.leases()), 60)
+    said = until("it is explained", lambda: "remove-peer" in (text := node.refusal("new").msg) and text, 60)
+    release, listing, removal, forget = (one.split() for one in re.findall("`ringipam (.*?)`", said))
+    assert "This host has lost its data, and got that lease back from a copy" in said
+    assert (release, listing, forget) == (["release", old], ["list"], ["kept", "forget", "db/pg-0"])
+
+    replaced.run("ip", "netns", "del", old)
+    replaced.cli(*release, check=False)  # the reaper may be faster
+    replaced.cli(*removal, "--yes")
+    assert until("the pod starts", lambda: node.attempt("new"), 120) == [address]
+
+
+def run_release(machine: Machine, release: Release, monkeypatch: pytest.MonkeyPatch) -> None:
+    ordinary = machine.command
+
+    def of_release(*options: str) -> list[str]:
+        command = ordinary(*options)
+        return [*machine.inside, *release.program, *command[command.index("launch") :]]
+
+    monkeypatch.setattr(machine, "command", of_release)
+
+
+def pool_of(address: str, plan: str) -> str:
+    pools = tomllib.loads(plan)["pool"].items()
+    return next(name for name, pool in pools if ip_address(address) in ip_network(pool["cidr"]))
+
+
+def gateways(machine: Machine) -> list[str]:
+    return sorted(one["id"].removeprefix("gateway:") for one in machine.leases() if one["id"].startswith("gateway:"))
+
+
+SMALL = """
+pool.a = {cidr = "10.32.4.0/29"}
+pool.b = {cidr = "10.32.200.0/30"}
+pool.six = {cidr = "fd32::4:0/112"}
+namespaces.db = {match = ["db"], pools = ["six", "a", "b"]}
+keep.db = {pods = ["db/pg-*"], for = "1h"}
+"""
+"""Room for six addresses and then for two. They lie far apart, so that different hosts own them at first."""
+
+
+def test_pools_are_tried_in_order_and_the_error_says_what_fills_them(tmp_path: Path) -> None:
+    with powered(tmp_path, 2, RANGE) as site:
+        launch(site, SMALL)
+        for machine in site.machines:
+            until("the table is whole", lambda one=machine: one.view("plan")["plan"] == tomllib.loads(SMALL))
+        one, two = (Node(machine, ("--by-namespace",)) for machine in site.machines)
+        assert [pool_of(two.start(f"a{n}", f"db/a{n}")[1], SMALL) for n in range(4)] == ["a"] * 4
+
+        addresses = one.start("pg")  # the last address of `a` is too few for a pod and a gateway
+        assert [pool_of(address, SMALL) for address in addresses] == ["six", "b"]
+        assert gateways(one.machine) == ["10.32.200.0/30", "fd32::4:0/112"]
+        one.runtime.check(one.attachment("pg", "db/pg-0"))
+        await_answer(two.machine, addresses[1], "a0")
+
+        refusal = one.refusal("late", "db/late")
+        assert refusal.code == 11
+        assert refusal.msg.startswith("no room in the pool a (")
+        rest = "1 kept, excluded, out of reach or needed as this node's gateway"
+        counted = f"a (4 pods, 1 node gateway, {rest}) or b (1 pod, 1 node gateway)"
+        until("the pools are listed in time", lambda: counted in one.refusal("late", "db/late").msg, 60)
+        assert not [lease for lease in one.machine.leases() if lease["id"] == "late"]
+
+        two.stop("a0", "db/a0")
+        one.stop("pg")
+        assert one.start("pg-again") == addresses, "the kept address wins against the room in `a`"
+        assert pool_of(until("`a` has room", lambda: one.attempt("late", "db/late"), 60)[1], SMALL) == "a"
+        assert_no_address_twice(site.machines)
+
+
+def test_a_gateway_of_ptp_is_given_back_and_that_of_a_bridge_stays(tmp_path: Path) -> None:
+    with powered(tmp_path, 1, RANGE) as site:
+        launch(site, SMALL)
+        node = Node(site.machines[0], ("--by-namespace",))
+        bridge = {"type": "bridge", "bridge": "br9", "isGateway": True, "ipam": {"type": "ringipam", "pool": "b"}}
+        bridged = Runtime(node.machine, {"cniVersion": "1.0.0", "name": "bridged", "plugins": [bridge]})
+        node.machine.run("ip", "netns", "add", "bridged")
+        bridged.add(node.attachment("bridged", "other/app"))
+        bridged.delete(node.attachment("bridged", "other/app"))
+        node.start("job", "db/job")
+        node.stop("job", "db/job")
+
+        until("only the bridge has a gateway", lambda: gateways(node.machine) == ["10.32.200.0/30"], 120)
+
+        await_answer(node.machine, node.start("next", "db/next")[1])
+
+
+def test_a_host_of_release_0_4_uses_only_the_first_pool_of_a_family_and_leaves_the_others_alone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def table(machine: Machine) -> dict[str, list[str]]:
+        return machine.view("plan")["plan"].get("namespaces", {}).get("db")
+
+    with powered(tmp_path, 2, RANGE) as site:
+        new, old = site.machines
+        run_release(old, Release("aa07e0e", tmp_path), monkeypatch)
+        launch(site, SMALL)
+
+        assert until("h2 has the table", lambda: table(old))["pools"] == ["six", "a"]
+        addresses = Node(old, ("--by-namespace",)).start("app", "db/app")
+        assert [pool_of(address, SMALL) for address in addresses] == ["six", "a"]
+
+        apply(old, SMALL.replace(', "b"]', "]").replace('["db"]', '["db", "more"]'))
+        until("h1 has the change", lambda: "more" in table(new)["match"])
+        assert table(new)["pools"] == ["six", "a", "b"]
+
+        apply(old, re.sub(r'pool\.b = .*|, "b"', "", SMALL))
+        until("h1 has lost the deleted pool", lambda: table(new)["pools"] == ["six", "a"])
+        assert len(Node(new, ("--by-namespace",)).start("other", "db/other")) == 2
+        assert old.stop(signal.SIGTERM) == 0
+
+
 def test_a_host_of_release_0_3_honours_every_pool_and_leaves_the_tables_alone(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program = Release("6d3012d", tmp_path).program
     with powered(tmp_path, 2, RANGE) as site:
         new, old = site.machines
-        ordinary = old.command
-
-        def of_release(*options: str) -> list[str]:
-            command = ordinary(*options)
-            return [*old.inside, *program, *command[command.index("launch") :]]
-
-        monkeypatch.setattr(old, "command", of_release)
+        run_release(old, Release("6d3012d", tmp_path), monkeypatch)
         launch(site, PLAN)
         (address,) = Node(new).start("a")
         pools = tomllib.loads(PLAN)["pool"]

@@ -202,13 +202,13 @@ def test_a_host_keeps_no_table_and_sends_nothing_unless_it_is_asked(monkeypatch:
     monkeypatch.setattr(type(world.hosts["h2"].peer), "step", watched)
     start(world, "h2", "web")
     world.run_for(20_000)
-    assert (sent, world.hosts["h2"].peer.state.leases.on_change) == ([], None)
+    assert (sent, world.hosts["h2"].peer.state.leases.on_change) == ([], set())
 
     serve(world)
     assert sent
     world.crash("h1")
     world.run_for(2 * publisher.WANTED_MS + 1_000)
-    assert world.hosts["h2"].peer.state.leases.on_change is None
+    assert not world.hosts["h2"].peer.state.leases.on_change
 
 
 @pytest.mark.parametrize("seed", range(3))

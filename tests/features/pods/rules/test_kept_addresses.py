@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
 from pod_worlds import KEEP, SUBNET, add, apply, keeping, kept, request, start, stop, warnings
+from support.absences import lose_disk
 from support.worlds import answer, world_of
 
 from ringipam.api.cluster import AddRange
@@ -68,6 +70,25 @@ def test_a_pod_of_a_dead_host_gets_its_address_within_45_s_after_the_removal() -
     assert any(isinstance(add(world, "h2", "new"), AllLeased) for _ in range(9))
     assert world.loop.now < due_ms
     assert start(world, "h2", "new") == address
+
+
+def test_a_host_that_has_lost_its_data_names_the_steps_that_keep_the_address_of_its_pod() -> None:
+    world = keeping()
+    address, former = start(world, "h3", "old"), world.hosts["h3"].settings.peer
+    world.run_for(5_000)
+    lose_disk(world, "h3")
+    world.run_for(20_000)
+
+    chosen = answer(world, "h3", ChooseKept(request("new")))
+    assert isinstance(chosen, Chosen)
+    assert isinstance(answer(world, "h3", chosen.verb), InUseError)
+    assert chosen.advice.startswith("This host has lost its data, and got that lease back from a copy")
+    assert re.findall("`ringipam (.*?)`", chosen.advice) == ["release old", "list", f"remove-peer {former} --off"]
+
+    stop(world, "h3", "old")
+    world.orders.remove("h3", former)
+    assert any(isinstance(add(world, "h3", "new"), AllLeased) for _ in range(9))
+    assert start(world, "h3", "new") == address
 
 
 def test_a_forgotten_address_stays_forgotten_while_its_lease_goes_on() -> None:

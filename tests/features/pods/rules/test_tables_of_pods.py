@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
-from pod_worlds import KEEP, apply, keeping, warnings
+from pod_worlds import KEEP, apply, keeping, start, warnings
 from support.worlds import answer
 
 from ringipam.api.cluster import Apply, ShowPlan
 from ringipam.api.host import FindNamespacePools, NamespacePools
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.features.pods.tables import best_match
-from ringipam.model.plan import read_plan
+from ringipam.model.plan import read_plan, shown_tables
 
 POOLS = {
     "pool": {
@@ -43,8 +44,8 @@ TEAMS = {
         ("namespaces", {"match": ["a/b"], "pools": ["a"]}, "match has patterns"),
         ("namespaces", {"match": ["x"], "pools": ["printer"]}, "there is no pool 'printer': did you mean `printers`?"),
         ("namespaces", {"match": ["x"], "pools": ["printers"]}, "is not managed"),
-        ("namespaces", {"match": ["x"], "pools": ["a", "b"]}, "one for IPv4 and one for IPv6"),
-        ("namespaces", {"match": ["x"], "pools": []}, "pools names one pool"),
+        ("namespaces", {"match": ["x"], "pools": ["a", "b", "a"]}, "pools names a twice"),
+        ("namespaces", {"match": ["x"], "pools": []}, "pools names 1 to 16 pools, not 0"),
     ],
 )
 def test_a_wrong_entry_is_refused_in_one_line_that_names_it(kind: str, entry: dict[str, Any], error: str) -> None:
@@ -108,3 +109,53 @@ def test_a_namespace_gets_no_default_from_a_host_that_may_lack_its_table() -> No
 
     assert answer(world, "h2", FindNamespacePools("team-a", 1_000)) == NamespacePools(("a",))
     assert isinstance(answer(world, "h2", FindNamespacePools("other", 1_000)), NotReadyError)
+
+
+def of_db(*pools: str) -> dict[str, Any]:
+    return POOLS | {"namespaces": {"db": {"match": ["db"], "pools": list(pools)}}}
+
+
+def test_further_pools_are_shown_and_changed_as_part_of_their_table() -> None:
+    world = keeping(of_db("a"))
+
+    (change,) = apply(world, of_db("a", "b"))["changes"]
+    shown: Any = answer(world, "h2", ShowPlan())
+
+    assert (change["name"], change["before"]["pools"], change["after"]["pools"]) == ("namespaces/db", ["a"], ["a", "b"])
+    assert shown["plan"] == of_db("a", "b")
+    assert answer(world, "h2", FindNamespacePools("db", 1_000)) == NamespacePools(("a", "b"))
+    assert apply(world, shown["plan"], "h2")["changes"] == []
+    assert len(apply(world, of_db("a"), "h2")["changes"]) == 1
+    assert answer(world, "h1", FindNamespacePools("db", 1_000)) == NamespacePools(("a",))
+
+
+@pytest.mark.parametrize(
+    ("short", "deleted", "expected"),
+    [
+        (["a", "a6"], "", ["a", "a6", "b", "b6"]),
+        (["a"], "", ["a", "b"]),
+        (["b", "a6"], "", ["a6", "b6", "b"]),
+        (["a", "a6"], "pool/b", ["a", "a6", "b6"]),
+    ],
+)
+def test_further_pools_count_while_they_exist_and_follow_their_first_pool(
+    short: list[str], deleted: str, expected: list[str]
+) -> None:
+    """The changes are those that `apply` can make on a host of release 0.4."""
+    pools = POOLS["pool"] | {"a6": {"cidr": "fd00::/120"}, "b6": {"cidr": "fd00::100/120"}}
+    plan = read_plan(of_db("a", "a6", "b", "b6") | {"pool": pools})
+    contents = plan.documents() | plan.table_documents()
+    assert json.loads(contents["namespaces/db"])["pools"] == ["a", "a6"]
+
+    contents["namespaces/db"] = json.dumps({"match": ["other"], "pools": short})
+    contents.pop(deleted, None)
+
+    assert shown_tables(contents)["namespaces"] == {"db": {"match": ["other"], "pools": expected}}
+
+
+def test_the_pool_with_the_kept_address_of_a_pod_comes_first() -> None:
+    world = keeping(of_db("a", "b") | KEEP)
+    start(world, "h1", "old", subnet="10.0.0.16/28")
+
+    for pod, pools in ("pg-0", ("b", "a")), ("pg-1", ("a", "b")), ("web", ("a", "b")):
+        assert answer(world, "h2", FindNamespacePools("db", 1_000, pod)) == NamespacePools(pools)
