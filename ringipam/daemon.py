@@ -25,6 +25,7 @@ from ringipam.kernel.routes import may_change_routes
 from ringipam.kernel.shortage import allow_more_files
 from ringipam.model.address import names_first_host, parse_range
 from ringipam.model.config import Config
+from ringipam.model.counts import count_text
 from ringipam.node.clock import next_round_s
 from ringipam.node.environment import Environment
 from ringipam.node.node import Node, open_node
@@ -230,8 +231,8 @@ async def _report(node: Node) -> None:
 async def _state(node: Node) -> str:
     """Return the node's state as one line. It is not cached, as the answer shows that the node is alive."""
     status = await node.status()
-    alive = status["peers"]["alive"]
-    text = f"{status['state']}: {status['leases']} leases, {status['free']} addresses free, {alive} peers alive"
+    leases, free = count_text(status["leases"], "lease"), count_text(status["free"], "address")
+    text = f"{status['state']}: {leases}, {free} free, {count_text(status['peers']['alive'], 'peer')} alive"
     return "STATUS=" + " ".join(f"{text}; {status['reason']}".split() if status["reason"] else [text])
 
 

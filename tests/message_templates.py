@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
+from ringipam.model.counts import count_text
+
 SOURCE = Path(__file__).parent.parent / "ringipam"
 
 WARNING_CALLS = {"warning", "error", "critical", "exception", "warn", "_warn", "fence"}
@@ -121,4 +123,6 @@ def _part(part: ast.AST) -> str:
     if isinstance(part, ast.Constant):
         return str(part.value)
     assert isinstance(part, ast.FormattedValue)
+    if isinstance(part.value, ast.Call) and ast.unparse(part.value.func) == "count_text":
+        return count_text(2, *map(_text, part.value.args[1:]), number=lambda _: "{count}")  # the page has the plural
     return "{" + re.sub(r"[{}\"']", "", ast.unparse(part.value)) + "}"

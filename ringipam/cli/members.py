@@ -13,6 +13,7 @@ from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, parse_cidr, parse_range
 from ringipam.model.closed import open_ranges
 from ringipam.model.config import TIMEOUT_S, check_timeout
+from ringipam.model.counts import count_text
 from ringipam.model.preference import by_preference
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
@@ -33,7 +34,6 @@ from ringipam.terminal.arguments import (
     watching,
 )
 from ringipam.terminal.output import (
-    count_text,
     print_answer,
     print_change,
     print_json,
@@ -186,7 +186,7 @@ def _remove(options: Namespace) -> None:
     if options.json:
         print_change(options, done, bool(done["taken"] or members & {*done["removed"]}))
         return
-    print(f"removed {', '.join(done['removed'])}: {size_text(done['taken'])} addresses taken over")
+    print(f"removed {', '.join(done['removed'])}: {count_text(done['taken'], 'address', number=size_text)} taken over")
     if done["removed"][1:]:
         print(LOST_TOGETHER, file=sys.stderr)
     if done["without"]:
@@ -206,7 +206,8 @@ def _planned(plan: RemovalDict) -> str:
     lines = [
         *map(_known_of, plan["hosts"]),
         f"would remove {', '.join(plan['would_remove'])}",
-        f"would take over {size_text(plan['would_take'])} addresses, about {size_text(plan['in_use'])} of them in use",
+        f"would take over {count_text(plan['would_take'], 'address', number=size_text)}, about"
+        f" {size_text(plan['in_use'])} of them in use",
         f"must answer: {', '.join(plan['must_answer']) or 'nobody else'}",
     ]
     if plan["would_remove"][1:]:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from ringipam.cli.names import patterns_of_pools, planned_networks, tenants_of_pools
 from ringipam.errors import RequestError
 from ringipam.model.address import Range, parse_cidr
+from ringipam.model.counts import count_text
 from ringipam.model.lease import with_helpers
 from ringipam.model.networks import Networks
 from ringipam.model.text import place_in_toml, read_argument
@@ -31,7 +32,6 @@ from ringipam.terminal.arguments import (
     flag,
 )
 from ringipam.terminal.output import (
-    count_text,
     print_change,
     print_json,
     print_table,

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.errors import RequestError, RequestTimeoutError
+from ringipam.model.counts import count_text
 from ringipam.model.names import names_text
 from ringipam.model.times import DEAD_S, SILENT_S, age_text
 from ringipam.terminal.output import warn
@@ -42,7 +43,8 @@ class Members(NamedTuple):
         """Why this host may be cut off, or "". A peer whose host is back proves nothing about the network."""
         gone = sum(not one.is_back for one in self.silent)
         is_half = gone > 0 and 2 * gone >= self.total - (len(self.silent) - gone)
-        return f"{len(self.silent)} of {self.total} members are silent, so {CUT_OFF}" if is_half else ""
+        silent = count_text(len(self.silent), f"of {self.total} members is", f"of {self.total} members are")
+        return f"{silent} silent, so {CUT_OFF}" if is_half else ""
 
 
 def _members(daemon: Client) -> Members:

@@ -7,8 +7,8 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from ringipam.model.address import Range, parse_cidr
+from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease, with_helpers
-from ringipam.terminal.output import count_text
 
 if TYPE_CHECKING:
     from ringipam import Client

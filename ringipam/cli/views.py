@@ -11,6 +11,7 @@ from typing import Any
 from ringipam.cli.names import group_with, lease_of_name, names_in_dns, planned_networks, tenants_of_pools
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_address, parse_cidr, parse_listed, parse_span
+from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease, holder_text, pod_of
 from ringipam.model.preference import passed_over
 from ringipam.model.times import age_text
@@ -28,7 +29,6 @@ from ringipam.terminal.arguments import (
     view,
 )
 from ringipam.terminal.output import (
-    count_text,
     labels_text,
     of_both_families,
     print_change,
@@ -132,7 +132,9 @@ def _status(status: View) -> None:
 def _share_text(shown: View) -> str:
     if "state" in shown:
         return str(shown["state"])
-    return f"{size_text(shown['owned'])} addresses owned here, {size_text(shown['free'])} of them free"
+    return (
+        f"{count_text(shown['owned'], 'address', number=size_text)} owned here, {size_text(shown['free'])} of them free"
+    )
 
 
 def _default_text(subnets: str) -> str:

@@ -51,6 +51,7 @@ from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.unleased.addresses import Need
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
+from ringipam.model.counts import count_text
 from ringipam.model.lease import (
     BLOCK,
     LASTING,
@@ -247,11 +248,14 @@ class Views(Part):
         found += self._used_twice()
         found += self._name_clashes.warnings()
         if added := self.possession.count_withheld(*ALL_ADDRESSES):
-            found.append(f"{added} addresses that were added or taken over here wait until another host knows that")
+            found.append(
+                f"this host has added or taken over {count_text(added, 'address')}, but issues none until another host"
+                " knows of the change"
+            )
         if waiting := self.possession.suspended.size - added:
             found.append(
-                f"{waiting} addresses that a removed host granted wait for the end of its removal: if that is over,"
-                " remove the host again"
+                f"a removed host has granted {count_text(waiting, 'address')}, which cannot be issued until the"
+                " removal ends. If the removal is over, remove the host again"
             )
         for coordinator, pledge in self.members.pledges.items():
             if coordinator != self.me and not pledge.targets:
@@ -269,13 +273,13 @@ class Views(Part):
         ]
         if carried := len(self._disputes.carried()):
             found.append(
-                f"{carried} addresses that are leased here belong to other hosts. This host asks for them, and until"
-                " then they are in doubt: see `ringipam conflicts`"
+                f"this host leases {count_text(carried, 'address')} that it does not own, and is asking the owners. An"
+                " address is in doubt until its owner grants it: see `ringipam conflicts`"
             )
         if brought := sum(self.ranges.of(lease.at) is not None for lease in self.holders.reserved()):
             found.append(
-                f"{brought} addresses of users, machines or devices of a former ring are not leased in this one yet."
-                " Until then, other hosts can issue them"
+                f"this ring has no lease yet for {count_text(brought, 'address')} of users, machines or devices from a"
+                " former ring. Other hosts can issue an address until it is leased"
             )
         return found
 
@@ -292,11 +296,20 @@ class Views(Part):
             )
         ]
         if self.possession.conflicts:
-            found.append(f"{len(self.possession.conflicts)} ranges are in doubt: see `ringipam conflicts`")
+            found.append(
+                f"{count_text(len(self.possession.conflicts), 'range is', 'ranges are')} in doubt: see"
+                " `ringipam conflicts`"
+            )
         if own := sum(1 for _ in self._own_addresses()):
-            found.append(f"{own} leased addresses are also a host's own: see `ringipam conflicts`")
+            found.append(
+                f"{count_text(own, 'leased address is', 'leased addresses are')} also a host's own: see"
+                " `ringipam conflicts`"
+            )
         if routers := sum(1 for _ in self.gateways.at_pool_gateways()):
-            found.append(f"{routers} leased addresses are also the gateway of a pool: see `ringipam conflicts`")
+            found.append(
+                f"{count_text(routers, 'leased address is', 'leased addresses are')} also the gateway of a pool: see"
+                " `ringipam conflicts`"
+            )
         return found
 
     def _is_default(self, one: Cidr) -> bool:

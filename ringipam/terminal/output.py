@@ -152,10 +152,6 @@ def labels_text(labels: Mapping[str, str]) -> str:
     return ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
 
 
-def count_text(count: int, noun: str) -> str:
-    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
-
-
 def of_both_families(view: Mapping[str, Any], field: str) -> Any:
     """Return a list or a count. A host that was launched with the old `--iprange6` has a part of it under `ipv6`."""
     return view[field] + view["ipv6"][field] if "ipv6" in view else view[field]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from ringipam.model.counts import count_text
 from sim.play.outcome import DELAYED_MS, Healing, Outcome
 from sim.play.roster import NAMED_MAX
 from sim.play.site import AGREE_MS_MAX
@@ -19,7 +20,7 @@ def in_words(outcome: Outcome) -> str:
 
 
 def setting(outcome: Outcome) -> list[str]:
-    hosts = _counted(outcome.hosts, "host")
+    hosts = count_text(outcome.hosts, "host")
     lines = [f"Played {time_text(outcome.played_ms)} of {hosts} in {outcome.iprange}, with seed {outcome.seed}."]
     if outcome.equal_shares:
         lines.append(
@@ -27,19 +28,19 @@ def setting(outcome: Outcome) -> list[str]:
             " dry sooner: `founders = 1` plays that."
         )
     elif joined := outcome.hosts - outcome.founders:
-        lines.append(f"{_counted(outcome.founders, 'host')} formed the ring, and {joined} joined it before the run.")
+        lines.append(f"{count_text(outcome.founders, 'host')} formed the ring, and {joined} joined it before the run.")
     return lines
 
 
 def summary(outcome: Outcome) -> list[str]:
-    starts = _counted(outcome.served + outcome.delayed + outcome.refused, "start")
+    starts = count_text(outcome.served + outcome.delayed + outcome.refused, "start")
     lines = [
         f"VIOLATION: an address was held twice, which ended the run: {outcome.violation}."
         if outcome.violation
         else "No address was held twice.",
         f"{starts}: {outcome.served} served at once, {outcome.delayed} delayed by more than {time_text(DELAYED_MS)},"
         f" {outcome.refused} refused.",
-        f"At most {_counted(outcome.most_containers, 'container')} ran at the same time.",
+        f"At most {count_text(outcome.most_containers, 'container')} ran at the same time.",
     ]
     for key, most in outcome.expect.items():
         verdict = f"NOT MET, as there were {getattr(outcome, key)}" if key in outcome.unmet else "met"
@@ -60,7 +61,7 @@ def rows(outcome: Outcome) -> Iterator[tuple[str, ...]]:
 def details(outcome: Outcome) -> list[list[str]]:
     """The paragraphs below the table."""
     refusals = [
-        f"{_counted(one.count, 'start')} refused, first on {one.host} at {time_text(one.at_ms)}: {one.message}"
+        f"{count_text(one.count, 'start')} refused, first on {one.host} at {time_text(one.at_ms)}: {one.message}"
         for one in outcome.refusals
     ]
     return [lines for lines in ([_dry(outcome), *refusals], list(map(_healing, outcome.healings))) if lines]
@@ -89,7 +90,3 @@ def _aligned(table: Sequence[Sequence[str]]) -> list[str]:
         "  ".join(f"{cell:{'<' if at < TEXT_COLUMNS else '>'}{widths[at]}}" for at, cell in enumerate(row))
         for row in table
     ]
-
-
-def _counted(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"

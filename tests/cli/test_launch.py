@@ -140,7 +140,7 @@ def test_the_watchdog_is_told_that_it_works_and_how_it_is(launch: Launch, manage
     assert manager.hears_of("WATCHDOG")["WATCHDOG"] == "1"
     with Client(tmp_path / "s") as client:
         client.allocate("c1")
-    while "1 leases" not in manager.hears_of("WATCHDOG")["STATUS"]:
+    while " 1 lease," not in manager.hears_of("WATCHDOG")["STATUS"]:
         pass
 
 

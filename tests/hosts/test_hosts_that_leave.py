@@ -27,7 +27,7 @@ def test_a_host_leaves_when_its_leases_are_gone_and_may_come_back(make_lab: Call
     status, why = h2.fails("leave", "--yes")
 
     assert status == 1
-    assert why.startswith("ringipam: 1 leases are held here: h2-c (")
+    assert why.startswith("ringipam: 1 lease is held here: h2-c (")
     assert (h2.state(), h2.owned(former)) == ("ready", owned), "a refusal changes nothing"
 
     done = json.loads(h2.cli("leave", "--drop-leases", "--yes", "--json"))

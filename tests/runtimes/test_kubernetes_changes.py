@@ -125,7 +125,7 @@ def test_a_node_is_taken_out_although_the_pod_of_a_daemonset_remains(make_site: 
     until("node2 is removed", lambda: "taken over" in cluster.shell(remove, check=False), 120)
     cluster.shell(delete)
 
-    assert "1 leases are held here: pod default/agent-" in said
+    assert "1 lease is held here: pod default/agent-" in said
     assert "ringipam remove-peer node2 --off" in said
     assert owners(cluster, one) == {"node1"}
     assert_new_pods_reach_each_other(cluster)

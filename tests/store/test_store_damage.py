@@ -246,7 +246,7 @@ def test_a_row_that_was_lost_is_noticed(directory: Path, table: str) -> None:
     spoil(directory, f"DELETE FROM {table} WHERE sum = (SELECT min(sum) FROM {table})")
     spoil(directory, DEFINITIONS[f"{table}_row_gone"])
 
-    assert re.search(rf"table {table}: \d+ of \d+ rows are present", refusal(directory))
+    assert re.search(rf"table {table}: it has \d+ of \d+ rows?, according to its checksum", refusal(directory))
 
 
 def test_every_table_of_the_state_is_watched() -> None:

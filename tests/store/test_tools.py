@@ -358,7 +358,7 @@ def test_the_leases_of_users_are_saved_too_as_a_ring_of_one_host_has_no_other_co
 
     data = json.loads(directory.with_name("data.salvaged-20261121T090000Z.json").read_text())
     assert [one for one in data["lasting"] if one["class"] == "user"] == [ann.as_json()]
-    assert "if there is no other host, apply your plan without `standby`, and claim them" in said[-2]
+    assert "if there is no other host, apply your plan without `standby`, and claim each lease" in said[-2]
 
 
 def test_a_row_that_vanished_is_not_counted_away(directory: Path) -> None:
@@ -390,7 +390,7 @@ def test_damaged_lines_of_the_audit_log_are_dropped_when_asked(directory: Path) 
     sound, _, asked = mended(directory)
 
     assert sound
-    assert "drop 1 damaged entries" in asked[0]
+    assert "drop 1 damaged entry" in asked[0]
     assert len(inspect(directory).history) == 19
 
 

@@ -8,6 +8,7 @@ from itertools import islice
 from ringipam.core.state import State
 from ringipam.model.address import Range
 from ringipam.model.attachment import ASKED_FOR, BOOT, REAP_INTERVAL_S
+from ringipam.model.counts import count_text
 from ringipam.model.lease import is_gateway_id
 from ringipam.model.times import age_text
 
@@ -32,7 +33,7 @@ def of_earlier_boot(state: State, wanted: Sequence[Range]) -> str:
 
     def held(count: int) -> str:
         least = "at least " if len(leases) > COUNTED_MAX else ""
-        return f"from before this host's reboot hold {least}{count} address{'es' if count > 1 else ''}"
+        return f"from before this host's reboot hold {least}{count_text(count, 'address')}"
 
     found = [f"CNI leases {held(by_cni)}, and {_end_by_cni(state)}"] if by_cni else []
     if others:

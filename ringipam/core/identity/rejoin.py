@@ -38,6 +38,7 @@ from ringipam.core.wire.links import DuplicateIdentity
 from ringipam.core.wire.members import Health, Introduce, Introduced, Member, Standing
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, address_text
+from ringipam.model.counts import count_text
 from ringipam.model.lease import FIRST_MAC, LASTING, Lease, machine_of
 
 AFTER_REJOIN = (
@@ -318,6 +319,6 @@ class Rejoins(Part):
         self.effects.put(keys.FORMER, former)
         self.effects.log(
             "warning",
-            f"{self.me} lost data, and rejoins as {successor} with the {len(leases)} leases that are known",
+            f"{self.me} lost data, and rejoins as {successor} with {count_text(len(leases), 'known lease')}",
         )
         self.effects.emit(Rebuild())

@@ -36,6 +36,7 @@ from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.members import Introduce
 from ringipam.model.address import Cidr
 from ringipam.model.config import Mode
+from ringipam.model.counts import count_text
 from ringipam.model.names import may_mean
 
 NO_BALLOT = Ballot(0, "")
@@ -256,7 +257,7 @@ class Election(Part):
             )
         need = self._init.electors // 2 + 1
         known = 1 + len(self._electors())
-        return f"consensus of {self._init.electors} needs {need} hosts, {known} known"
+        return f"consensus of {self._init.electors} needs {count_text(need, 'host')}, {known} known"
 
     # ── proposer ─────────────────────────────────────────────────────────────────────────────────
 

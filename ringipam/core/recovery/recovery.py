@@ -40,6 +40,7 @@ from ringipam.core.wire.members import Health, Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.attachment import BOOT
+from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease
 
 INTERVAL_MS = 1_000
@@ -244,7 +245,7 @@ class Recovery(Part):
         self.rng.continue_after(self.leases.last)
         self._add_rivals(peer, lost)
         self.former.add(former)
-        self.effects.log("warning", f"restored {len(new)} leases of {peer} from a copy on another host")
+        self.effects.log("warning", f"restored {count_text(len(new), 'lease')} of {peer} from a copy on another host")
 
     def _add_rivals(self, peer: str, rivals: Iterable[Lease]) -> None:
         for rival in rivals:

@@ -44,6 +44,7 @@ from ringipam.core.wire.leases import (
 from ringipam.core.wire.links import RecallQuery
 from ringipam.core.wire.members import Ack
 from ringipam.errors import PeerError
+from ringipam.model.counts import count_text
 
 COPY_INTERVAL_MS = 900
 """How long changes are collected. A container that starts and stops within this time costs nothing."""
@@ -384,8 +385,8 @@ class Replication(Part):
             where = ", ".join(map(name_of, there)) or "none"
             self.effects.warn(
                 "copies",
-                f"the leases of this host are copied to {len(there)} of {wanted} other hosts: {where}. Start the hosts"
-                " that are down, or remove those that are off for good",
+                f"the leases of this host are copied to {len(there)} of {count_text(wanted, 'other host')}: {where}."
+                " Start the hosts that are down, or remove those that are off for good",
             )
 
     # ── replicas of other hosts' leases ──────────────────────────────────────────────────────────

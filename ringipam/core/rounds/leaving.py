@@ -39,6 +39,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.rounds import LeaveConfirmed, LeaveNotice
 from ringipam.errors import FencedError, NotReadyError, PeerError, RequestError, RequestTimeoutError
 from ringipam.model.address import Range, address_text
+from ringipam.model.counts import count_text
 from ringipam.model.lease import (
     ACTIVE,
     BLOCK,
@@ -175,15 +176,16 @@ class Leaving(Part):
             more = f" and {len(leases) - LEASES_NAMED} more" if len(leases) > LEASES_NAMED else ""
             if any(map(pod_of, leases)):
                 raise RequestError(
-                    f"{len(leases)} leases are held here: {named}{more}; {PODS.format(name_of(self.me))}"
+                    f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more};"
+                    f" {PODS.format(name_of(self.me))}"
                 )
             spare = next((f". For a spare address, {step}" for step in map(instead_of_release, leases) if step), "")
             has_networks = any(lease.via and lease.class_ == BLOCK for lease in leases)
             networks = ". First remove Docker's networks: each keeps an address of its block" if has_networks else ""
             claims = next((CLAIMED.format(one.id) for one in leases if one.class_ == STATIC and not one.via), "")
             raise RequestError(
-                f"{len(leases)} leases are held here: {named}{more}; stop what uses them and run `ringipam release ID`,"
-                f" or --drop-leases if they are gone already{claims}{networks}{spare}"
+                f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}; stop what uses them"
+                f" and run `ringipam release ID`, or --drop-leases if they are gone already{claims}{networks}{spare}"
             )
 
     def _check_recovered(self) -> None:

@@ -41,6 +41,7 @@ from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
 from ringipam.errors import FencedError, PeerError, RequestError, RequestTimeoutError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
+from ringipam.model.counts import count_text
 
 GIVE_WAY_MS = 2_000
 """Minimum pause of a coordinator that gave way to another; a random part is added."""
@@ -412,7 +413,9 @@ class Rounds(Part):
         if current.range is None:
             self._outcomes.unannounced.note(current.epoch)
             names = ", ".join(current.targets)
-            self.effects.log("warning", f"removed {names} in epoch {current.epoch} and took over {size} addresses")
+            self.effects.log(
+                "warning", f"removed {names} in epoch {current.epoch} and took over {count_text(size, 'address')}"
+            )
         else:
             self.effects.log("warning", f"added the range {current.range} to this cluster in epoch {current.epoch}")
             self._outcomes.withhold(

@@ -15,6 +15,7 @@ import msgpack
 
 from ringipam.core.wire import limits
 from ringipam.errors import PeerError
+from ringipam.model.counts import count_text
 
 
 class Reader:
@@ -195,7 +196,7 @@ def array(*kinds: Kind, added: int = 0) -> Callable[..., list[Any]]:
         if length is None:
             length = reader.array()
         if not known - added <= length <= known + limits.EXTRAS_MAX:
-            raise PeerError(f"malformed message: an array of {length} elements, expected {known}")
+            raise PeerError(f"malformed message: an array of {count_text(length, 'element')}, expected {known}")
         found = [read(reader) for read in (reads if length >= known else reads[:length])]
         while length > known:
             reader.skip()

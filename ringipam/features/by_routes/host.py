@@ -52,6 +52,7 @@ from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Range
+from ringipam.model.counts import count_text
 from ringipam.model.lease import STATIC, TICKET, Lease, lasting_class
 from ringipam.model.plan import TRIES_PER_REQUEST, Plan, Pool
 from ringipam.model.tickets import encoded
@@ -292,7 +293,9 @@ class ByRoutesAsker:
                 if isinstance(verb, ClaimAddress):
                     raise
                 source = source._replace(parts=difference(source.parts, only))
-        raise RequestTimeoutError(f"{tries} addresses of {source.subnet} were taken by other hosts at the same moment")
+        raise RequestTimeoutError(
+            f"other hosts took {count_text(tries, 'address')} of {source.subnet} at the same moment"
+        )
 
     async def _timeout_s(self, verb: Single, source: Scope) -> float:
         """The caller has left time for further tries, but does not know that a pool waits longer."""

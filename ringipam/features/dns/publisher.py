@@ -19,6 +19,7 @@ from ringipam.features.dns.messages import PAGE, RECORDS_MAX, NamesChanged, Name
 from ringipam.features.dns.names import LABEL, labelled, names_of, relative, valid
 from ringipam.features.dns.requests import AwaitNamesWanted, ChangeNames, NameContainers
 from ringipam.model.address import address_text
+from ringipam.model.counts import count_text
 from ringipam.model.endpoint import Endpoint
 from ringipam.model.lease import BLOCK, LABEL_LENGTH_MAX, LABELS_MAX, Lease
 from ringipam.model.networks import DOCUMENTS
@@ -70,7 +71,10 @@ class Publisher(Part):
         return {AwaitNamesWanted: self._await, NameContainers: self._name_containers, ChangeNames: self._change}
 
     def warnings(self) -> list[str]:
-        text = f"this host has more than {RECORDS_MAX:,} names, so {len(self._left_out)} addresses have none in DNS"
+        text = (
+            f"this host has more than {RECORDS_MAX:,} names, so"
+            f" {count_text(len(self._left_out), 'address has', 'addresses have')} none in DNS"
+        )
         return [text] if self._left_out else []
 
     def together_with(self, address: int) -> set[int]:

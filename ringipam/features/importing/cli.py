@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ringipam.errors import RequestError
+from ringipam.model.counts import count_text
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import DAEMON, TIMEOUT, YES, Commands, add_command, argument, client, confirm, flag
-from ringipam.terminal.output import count_text, print_change, warn
+from ringipam.terminal.output import print_change, warn
 
 if TYPE_CHECKING:
     from ringipam.features.importing.changes import Changes

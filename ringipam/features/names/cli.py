@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from ringipam.features.names.pattern import NAME_LENGTH_MAX, parse_pattern
 from ringipam.features.names.requests import check_leased_name, check_set
 from ringipam.features.names.sets import SETS_MAX
+from ringipam.model.counts import count_text
 from ringipam.model.lease import DESCRIPTION, FOREIGN, check_new_holder
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
@@ -71,7 +72,7 @@ def _add(options: Namespace) -> None:
     daemon = client(options)
     has_changed = watching(options, look)
     found = daemon.add_names(options.set, options.pattern, options.pool, options.timeout)
-    names = "1 name" if found["names"] == 1 else f"{size_text(found['names'])} names"
+    names = count_text(found["names"], "name", number=size_text)
     print_change(options, found, has_changed(), f"the set {found['set']} has {names} for {found['cidr']}")
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from ringipam.errors import DaemonUnreachableError, RequestError
 from ringipam.model.address import parse_cidr
+from ringipam.model.counts import count_text
 from ringipam.model.lease import with_helpers
 from ringipam.model.networks import Networks
 from ringipam.terminal import progress
@@ -22,7 +23,6 @@ from ringipam.terminal.arguments import (
     flag,
 )
 from ringipam.terminal.output import (
-    count_text,
     print_answer,
     print_change,
     print_json,

@@ -10,10 +10,11 @@ from argparse import ArgumentTypeError, Namespace
 from typing import TYPE_CHECKING
 
 from ringipam.errors import InUseError, NotFoundError, RequestError
+from ringipam.model.counts import count_text
 from ringipam.model.text import typed
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import DAEMON, IF_NEEDED, Commands, add_command, add_group, argument, client, flag
-from ringipam.terminal.output import count_text, print_answer, print_change, print_json, print_rows, warn
+from ringipam.terminal.output import print_answer, print_change, print_json, print_rows, warn
 
 if TYPE_CHECKING:
     from ringipam import Client

@@ -16,6 +16,8 @@ from typing import NamedTuple
 
 import trio
 
+from ringipam.model.counts import count_text
+
 DIRECTORY = "audit"
 KEPT_DAYS = 30
 FILE_SIZE_MAX = 32 << 20
@@ -79,7 +81,7 @@ class LogFiles:
     def warnings(self) -> list[str]:
         if not self._lost:
             return []
-        return [f"the audit log has lost {self._lost} lines since the daemon started: {self._problem}"]
+        return [f"the audit log has lost {count_text(self._lost, 'line')} since the daemon started: {self._problem}"]
 
     def _append(self, data: bytes) -> None:
         file = self._file

@@ -18,6 +18,7 @@ from typing import NamedTuple
 from ringipam.core import keys
 from ringipam.core.durable import Change
 from ringipam.model.config import DATABASE
+from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease, as_claimed
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
@@ -61,15 +62,16 @@ def repair(path: Path, now: datetime, ask: Ask, say: Say) -> bool:
             return True
         saved = _salvage(path.absolute(), found, stamp)
         why = "as repairs were declined" if was_declined else "which cannot be repaired without guessing"
-        say(f"{len(found.faults)} faults remain, {why}")
-        say(f"all readable data, with {len(found.stored.leases)} leases, was saved to {saved}")
+        say(f"{count_text(len(found.faults), 'fault remains', 'faults remain')}, {why}")
+        say(f"all readable data, with {count_text(len(found.stored.leases), 'lease')}, was saved to {saved}")
         if was_declined:
             say("to make these repairs, repeat the command with --yes")
             return False
         if lasting := _lasting(found):
             say(
-                f'it has {len(lasting)} leases of users, machines and devices under "lasting": if there is no other'
-                " host, apply your plan without `standby`, and claim them before anything gets an address"
+                f'it has {count_text(len(lasting), "lease")} of users, machines and devices under "lasting": if'
+                " there is no other host, apply your plan without `standby`, and claim each lease before anything"
+                " gets an address"
             )
         say(
             f"to continue: move {path} away, start the daemon again, which makes it a new peer, and do what"
@@ -142,7 +144,10 @@ def _mends(found: Inspection) -> Iterator[Repair]:
         yield Repair("all rows are intact, but the file is damaged: rewrite it", _write_anew)
     if any(fault.table == "history" for fault in found.rows) and not found.pages:
         numbers = [fault.row for fault in found.rows if fault.table == "history" and isinstance(fault.row, int)]
-        what = f"drop {len(numbers)} damaged entries of the audit log, which ringipam itself does not need"
+        what = (
+            f"drop {count_text(len(numbers), 'damaged entry', 'damaged entries')} of the audit log, which ringipam"
+            " itself does not need"
+        )
         yield Repair(what, partial(_drop_lines, numbers))
     for table in TABLES if not found.pages else ():
         # A wrong checksum could also mean that a row is outdated, or that a row is missing.

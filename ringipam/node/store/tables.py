@@ -32,6 +32,7 @@ from ringipam.core.wire.links import Position
 from ringipam.core.wire.members import Standing
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Address, Range, address_text, number_of, parse_subnet
+from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease
 from ringipam.model.public import NO_LABELS, network_text, parse_network
 from ringipam.model.times import parse_time, time_text
@@ -125,10 +126,14 @@ class Reader:
         if expected is None:
             self.faults.append(Fault("sums", name, "it is missing"))
         elif total != expected[1]:
-            what = "rows were replaced" if count == expected[0] else f"{count} of {expected[0]} rows are present"
+            what = (
+                "rows were replaced" if count == expected[0] else f"it has {count} of {count_text(expected[0], 'row')}"
+            )
             self.faults.append(Fault(name, None, f"{what}, according to its checksum"))
         elif count != expected[0]:
-            self.faults.append(Fault(name, None, f"it has {count} rows, but `sums` says {expected[0]}", True))
+            self.faults.append(
+                Fault(name, None, f"it has {count_text(count, 'row')}, but `sums` says {expected[0]}", True)
+            )
         return entries
 
 

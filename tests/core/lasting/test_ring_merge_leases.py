@@ -500,11 +500,11 @@ def test_many_users_are_asked_for_without_pauses_and_status_counts_them() -> Non
 
     stays = world.hosts["h1"].disk
     assert world.run_until(lambda: bool(stays.durable.register), 10_000)
-    assert "addresses of users" in str(answer(world, "h2", ShowStatus()))
+    assert "of users, machines or devices from a former ring" in str(answer(world, "h2", ShowStatus()))
     world.run_for(2_000)
 
     assert stays.durable.register.keys() == {user.at for user in users}
-    assert "addresses of users" not in str(answer(world, "h2", ShowStatus()))
+    assert "of users, machines or devices from a former ring" not in str(answer(world, "h2", ShowStatus()))
 
 
 def test_two_rings_that_are_given_up_at_once_keep_their_users_in_the_ring_of_a_third_host() -> None:

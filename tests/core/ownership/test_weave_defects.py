@@ -86,8 +86,8 @@ def test_a_lease_outside_what_the_stored_ring_gives_us_is_reported_not_forgotten
     status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert status["warnings"] == [
-        "1 addresses that are leased here belong to other hosts. This host asks for them, and until then they are in"
-        " doubt: see `ringipam conflicts`"
+        "this host leases 1 address that it does not own, and is asking the owners. An address is in doubt until its"
+        " owner grants it: see `ringipam conflicts`"
     ]
     assert [(entry["first"], entry["peers"]) for entry in conflicts(solo)] == [(str(lease.address), [ME, B])]
     assert solo.answer(Leases("c1")) == LeaseList((lease,))

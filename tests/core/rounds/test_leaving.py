@@ -465,7 +465,7 @@ def test_a_host_with_pods_names_them_and_advises_against_dropping_their_leases()
 
     refusal = str(answer(world, "h3", GO))
 
-    assert refusal.startswith(f"1 leases are held here: pod logs/agent-x2x7k ({lease.address}); ")
+    assert refusal.startswith(f"1 lease is held here: pod logs/agent-x2x7k ({lease.address}); ")
     assert "never use --drop-leases" in refusal
     assert "switch it off, and run `ringipam remove-peer h3 --off`" in refusal
     assert lease.id not in refusal

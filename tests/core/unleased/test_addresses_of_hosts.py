@@ -200,7 +200,7 @@ def test_status_warns_of_a_container_whose_address_a_host_has_got() -> None:
     answer(world, "h2", LookAround((), (), {web.at: OWN}, {}))
     world.run_for(12_000)
 
-    assert "1 leased addresses are also a host's own" in str(answer(world, "h1", ShowStatus())["warnings"])
+    assert "1 leased address is also a host's own" in str(answer(world, "h1", ShowStatus())["warnings"])
 
 
 @pytest.mark.parametrize(

@@ -295,7 +295,7 @@ def test_a_container_with_an_id_that_is_reserved_today_keeps_its_address(holder:
     left = answer(world, "h3", Leave(20_000))
 
     assert isinstance(taken, InUseError)
-    assert f"1 leases are held here: {holder}" in str(left)
+    assert f"1 lease is held here: {holder}" in str(left)
 
 
 @pytest.mark.parametrize("is_on_the_bridge", [True, False])

@@ -194,7 +194,7 @@ async def test_lines_that_cannot_be_written_cause_a_warning(tmp_path: Path):
     (tmp_path / "audit").unlink()
     add(files, "2200-01-01T00:00:01Z")
 
-    assert files.warnings() == ["the audit log has lost 1 lines since the daemon started: File exists"]
+    assert files.warnings() == ["the audit log has lost 1 line since the daemon started: File exists"]
     assert len((await files.read(BEGINNING, "")).lines) == 1
 
 

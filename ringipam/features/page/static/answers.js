@@ -14,7 +14,7 @@ const SOON_H = 24;
 const ALMOST_FULL = 7 / 8;
 /** Warnings that a host which is cut off causes. They are listed with it, so that one fault counts once. */
 const OF_A_CUT = /^(cannot reach |the leases of this host are copied to |no routes lead to )/;
-const OF_CONFLICTS = /^\d+ (ranges are in doubt|leased addresses are also a host's own)/;
+const OF_CONFLICTS = /^\d+ (ranges? (is|are) in doubt|leased address(es)? (is|are) also a host's own)/;
 const STATES = {
   fenced: "is fenced off",
   refusing: "refuses other hosts",

@@ -169,7 +169,7 @@ def test_names_beyond_the_limit_wait_for_room(monkeypatch: pytest.MonkeyPatch) -
         start(world, "h2", holder)
     world.run_for(AGREED_MS)
     assert names(world) == {"a", "b"}
-    assert "1 addresses have none in DNS" in str(answer(world, "h2", ShowStatus())["warnings"])
+    assert "1 address has none in DNS" in str(answer(world, "h2", ShowStatus())["warnings"])
 
     answer(world, "h2", Release("a"))
     world.run_for(AGREED_MS)
