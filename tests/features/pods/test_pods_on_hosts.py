@@ -325,6 +325,22 @@ def test_pools_are_tried_in_order_and_the_error_says_what_fills_them(tmp_path: P
         assert_no_address_twice(site.machines)
 
 
+def test_a_kept_address_is_not_given_up_for_lack_of_a_gateway(tmp_path: Path) -> None:
+    with powered(tmp_path, 2, RANGE) as site:
+        launch(site, SMALL)
+        one, two = (Node(machine, ("--by-namespace",)) for machine in site.machines)
+        addresses = one.start("old")
+        for number in range(4):
+            one.start(f"a{number}", f"db/a{number}")
+        one.stop("old")
+        until("h2 knows of both", lambda: kept(two.machine).keys() >= set(addresses))
+
+        assert "this host finds no room for its gateway" in two.refusal("new").msg
+
+        one.stop("a0", "db/a0")
+        assert until("the pod starts", lambda: two.attempt("new"), 60) == addresses
+
+
 def test_a_gateway_of_ptp_is_given_back_and_that_of_a_bridge_stays(tmp_path: Path) -> None:
     with powered(tmp_path, 1, RANGE) as site:
         launch(site, SMALL)
