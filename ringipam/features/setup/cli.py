@@ -86,6 +86,7 @@ def add_commands(commands: Commands) -> None:
         flag("--dns", "serve the names of containers by DNS. They need --read-docker-api or --read-podman-api"),
         flag("--docker-bridge", "with --dns: run `ringipam dns connect-docker`, for a plain `docker run`"),
         flag("--page", "serve the page on loopback, with a token that can only read"),
+        flag("--no-wait", "end once the daemon runs, without an address. A later `setup` waits for the ring"),
         argument(
             "--timeout",
             "S",

@@ -79,6 +79,9 @@ class _Setup:
         options, dialogue = self._options, self._dialogue
         if options.tunnels and "routes" not in FEATURES:
             raise RequestError("--tunnels needs the feature `routes`, which this installation lacks")
+        if options.no_wait and (options.cni or options.docker_bridge):
+            raise RequestError("--cni and --docker-bridge need the ring: give them to a `setup` without --no-wait")
+        lacks_address = self._is_running and not options.no_wait and not _has_address()
         if not self._is_running:
             self._steps += service.preparations(self._record)
         config, role, survey = self._configured() if os.path.lexists(CONFIG) else self._new()
@@ -93,7 +96,9 @@ class _Setup:
         found: dict[str, object] = {"ranges": list(map(str, role.ranges)), "cluster": role.cluster or None}
         lines: list[str] = []
         tested: list[paths.Path] = []
-        if not options.dry_run:
+        if options.no_wait and not options.dry_run:
+            lines.append("the daemon runs. To wait for the ring and test it, run `ringipam setup` again")
+        elif not options.dry_run:
             self._is_running = True
             with Client(SYSTEM_SOCKET) as daemon:
                 lease = self._address(daemon)
@@ -119,7 +124,7 @@ class _Setup:
             lines.append(f"{config.name} is ready. Its first address (`ringipam release {SETUP}` frees it): {address}")
         result = {
             "dry_run": options.dry_run,
-            "changed": bool(self._steps),
+            "changed": bool(self._steps) or lacks_address,
             "steps": [step.text for step in self._steps],
             "name": config.name,
             "role": role.kind,
@@ -364,6 +369,11 @@ class _Setup:
                 f"the daemon runs and keeps trying, but has no address yet: {'; '.join(reasons)}. See `ringipam"
                 " status`, and run `ringipam setup` again when that is solved"
             ) from None
+
+
+def _has_address() -> bool:
+    with Client(SYSTEM_SOCKET) as daemon:
+        return bool(daemon.lookup(SETUP))
 
 
 def _begins_alone(config: Config) -> bool:

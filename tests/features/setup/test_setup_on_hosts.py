@@ -154,6 +154,21 @@ def test_hosts_that_name_each_other_form_one_ring_also_behind_a_firewall(make: M
     assert b"ringipam" in h2.files()["etc/passwd"]
 
 
+def test_hosts_start_one_after_the_other_without_waiting_and_setup_says_what_it_changes(make: Make) -> None:
+    _, hosts = make(2)
+    setup = "setup", "--iprange", "10.32.0.0/12", "--password-file", "/mnt/password", *(host.address for host in hosts)
+    assert "need the ring" in hosts[0].refuses(*setup, "--no-wait", "--cni")
+
+    for host in hosts:
+        started = host.json(*setup, "--no-wait")
+        assert (started["changed"], started["role"], started["address"]) == (True, "together", None)
+    assert not hosts[0].json(*setup, "--no-wait")["changed"]
+
+    first, second = (host.json("setup") for host in hosts)
+    assert (first["changed"], first["steps"], first["cluster"]) == (True, [], second["cluster"])
+    assert [hosts[0].json(*again)["changed"] for again in (setup, ("setup", "--dry-run"))] == [False, False]
+
+
 def test_a_host_that_a_ring_expects_does_not_begin_alone(make: Make) -> None:
     lab, (_, h2) = make(2)
     lab.hosts[0].launch("--init", "alone", "--watch", "none", h2.address)
