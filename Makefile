@@ -10,7 +10,7 @@ ARCH :=
 
 .DEFAULT_GOAL := help
 .PHONY: help install env launch check test test-long lint types docs coverage bench campaign mutants explore fuzz soak report clean
-.PHONY: wheels deb image
+.PHONY: wheels deb image ansible
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort
@@ -50,6 +50,9 @@ deb: $(VENV)/.installed-packages     ## build the Debian package into dist/; ARC
 
 image: $(VENV)/.installed-packages   ## build the container image into dist/; needs root, but no container engine
 	@$(PY) -m packages image
+
+ansible: $(VENV)/.installed-packages ## build the Ansible collection into dist/
+	@$(PY) -m packages ansible
 
 # Three workers a core, as many tests mostly wait.
 PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --durations=20

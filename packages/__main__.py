@@ -1,4 +1,4 @@
-"""Builds wheels, the Debian package or the container image, and prints the paths of the files."""
+"""Builds wheels, the Debian package, the container image or the Ansible collection, and prints the files' paths."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import os
 import sys
 from pathlib import Path
 
-from packages import deb, image, system, wheels
+from packages import collection, deb, image, system, wheels
 from packages.tools import MACHINES, ROOT, BuildError, this_architecture
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m packages", description=__doc__)
-    parser.add_argument("kind", choices=("wheels", "deb", "image"))
+    parser.add_argument("kind", choices=("wheels", "deb", "image", "ansible"))
     parser.add_argument("--arch", choices=MACHINES, help="the architecture (wheels: all; otherwise this machine's)")
     parser.add_argument("--out", type=Path, default=ROOT / "dist", metavar="DIR", help="where the files go (dist)")
     parser.add_argument("--base", type=Path, metavar="DIR", help="image: a root file system to copy (a new one)")
@@ -36,6 +36,8 @@ def _build(kind: str, architecture: str | None, out: Path, base: Path | None, pl
         if architecture not in (None, this_architecture()):
             raise BuildError(f"an image for {architecture} is built on a machine of that kind")
     out.mkdir(parents=True, exist_ok=True)
+    if kind == "ansible":
+        return [collection.build(out)]
     if kind == "wheels":
         return [wheels.build(one, out) for one in ([architecture] if architecture else MACHINES)]
     architecture = architecture or this_architecture()

@@ -33,7 +33,7 @@ BEYOND_CI = (
     *("runtimes/test_kubernetes_with_tunnels.py", "packages/test_names_with_systemd.py"),
     *("features/dns/rules/", "features/nodes/", "features/pods/"),
     *("hosts/test_hosts_removed.py", "hosts/test_hosts_without_memory.py", "hosts/test_recovery.py"),
-    "features/machines/test_dhcp_after_lost_data.py",
+    *("features/machines/test_dhcp_after_lost_data.py", "packages/test_ansible_role.py"),
     "hosts/test_tunnels_switch.py::test_status_and_the_metrics",
     *("features/networks/test_application_on_two_hosts.py", "features/networks/test_networks_of_podman_5.py"),
 )

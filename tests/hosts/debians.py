@@ -1,4 +1,4 @@
-"""Two hosts with a clean Debian and its own systemd, on one switch with a router to "the outside".
+"""Hosts with a clean Debian and its own systemd, on one switch with a router to "the outside".
 
     with two_hosts(DOCKER_28, build_package(directory), directory) as lan:
         host1, host2 = lan.hosts
@@ -79,7 +79,7 @@ class Debian:
     def __init__(self, number: int, base: Path, directory: Path, switch: str) -> None:
         self.name, self.address = f"host{number}", f"192.168.77.{number}"
         self._number, self._base, self._directory, self._switch = number, base, directory, switch
-        self._power = ExitStack()
+        self._power, self._disk = ExitStack(), ExitStack()
         self.machine: Machine
 
     def boot(self) -> None:
@@ -91,6 +91,22 @@ class Debian:
 
     def power_off(self) -> None:
         self._power.close()
+
+    def discard(self) -> None:
+        with self._disk:
+            self.power_off()
+
+    def boot_a_new_disk(self, hosts: Sequence[Debian]) -> None:
+        """Start from a clean Debian, which knows the names of `hosts`."""
+        self.discard()
+        self._disk.enter_context(disk(self._directory))
+        self.boot()
+        names = "".join(f"{host.address} {host.name}\n" for host in hosts)
+        self.machine.path("/etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
+        self.machine.path("/etc/resolv.conf").write_text("")
+        self.run(f"echo {self.name} > /etc/hostname; hostname {self.name}")
+        self.machine.path("/etc/tmpfiles.d/tun.conf").write_text("z /dev/net/tun 0666\n")  # as udev would
+        self.run("systemd-tmpfiles --create tun.conf")
 
     def reboot(self) -> None:
         self.run("sync")
@@ -206,24 +222,25 @@ def _root(wanted: System, directory: Path) -> Iterator[Path]:
 
 
 @contextmanager
-def two_hosts(wanted: System, package: Path, directory: Path) -> Iterator[Lan]:
-    """Boot `host1` and `host2`. Each has the package in ~/dist."""
+def clean_hosts(wanted: System, count: int, directory: Path) -> Iterator[tuple[list[Debian], str]]:
+    """Boot `host1`, `host2` and so on. Yields them with the namespace of their switch."""
     with ExitStack() as stack:
         base = stack.enter_context(_root(wanted, directory))
         switch = stack.enter_context(Lab(directory, 0)).switch
         run("ip", "-n", switch, "addr", "add", f"{ROUTER}/24", "dev", "br0")
         run("ip", "-n", switch, "addr", "add", f"{OUTSIDE}/32", "dev", "br0")
-        hosts = tuple(Debian(number, base, directory / f"host{number}", switch) for number in (1, 2))
-        names = "".join(f"{host.address} {host.name}\n" for host in hosts)
+        hosts = [Debian(number, base, directory / f"host{number}", switch) for number in range(1, count + 1)]
         for host in hosts:
-            stack.enter_context(disk(directory / host.name))
-            stack.callback(host.power_off)
-            host.boot()
-            host.machine.path("/etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
-            host.machine.path("/etc/resolv.conf").write_text("")
-            host.run(f"echo {host.name} > /etc/hostname; hostname {host.name}")
-            host.machine.path("/etc/tmpfiles.d/tun.conf").write_text("z /dev/net/tun 0666\n")  # as udev would
-            host.run("systemd-tmpfiles --create tun.conf")
+            stack.callback(host.discard)
+            host.boot_a_new_disk(hosts)
+        yield hosts, switch
+
+
+@contextmanager
+def two_hosts(wanted: System, package: Path, directory: Path) -> Iterator[Lan]:
+    """Boot `host1` and `host2`. Each has the package in ~/dist."""
+    with clean_hosts(wanted, 2, directory) as (hosts, switch), ExitStack() as stack:
+        for host in hosts:
             host.run(f"mkdir dist; mv {host.machine.receive(package)} dist")
         yield Lan((hosts[0], hosts[1]), switch, stack)
 
