@@ -34,6 +34,7 @@ PACKAGES = (
     "ringipam/core/rounds",
     "ringipam/core/identity",
     "ringipam/core/leases",
+    "ringipam/core/leases/finding",
     "sim/checkers",
     "sim/checkers/*",
     "sim/faults",

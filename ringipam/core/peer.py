@@ -38,6 +38,7 @@ from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.lasting.other_ring import LeasesFromOtherRing
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.explaining import Explaining
+from ringipam.core.leases.issuer import Issuer
 from ringipam.core.leases.listing import Listings
 from ringipam.core.leases.releases import Releases
 from ringipam.core.leases.surveys import Surveys
@@ -104,7 +105,8 @@ class Peer:
         self.confirmations = Confirmations(state, self._donor)
         self.lasting = lasting = Lasting(state, self.confirmations)
         demand = Demand(state, searches, obstacles)
-        self.allocator = allocator = Allocator(state, election, searches, demand, obstacles, lasting)
+        self.issuer = Issuer(state, demand, lasting)
+        self.allocator = allocator = Allocator(state, election, searches, demand, obstacles, lasting, self.issuer)
         self.releases = Releases(state, allocator, demand, lasting)
         self.surveys = Surveys(state)
         self.listings = listings = Listings(state)

@@ -30,6 +30,7 @@ IRRELEVANT = frozenset(
         "since",  # shown to operators only
         "since_ms",
         "warnings",
+        "waits_for",
         "patience",  # no host is slow here
         "ring_changes",  # caches, and what tells whether they are outdated
         "recent_changes",

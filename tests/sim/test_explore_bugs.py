@@ -15,7 +15,9 @@ from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core import effects, outbox
 from ringipam.core.durable import Change, PutAcceptor, PutMember, PutTokens
 from ringipam.core.events import Cancelled, Persist, Send
-from ringipam.core.leases.finder import Finder, Vacancy
+from ringipam.core.leases.finding.addresses import AddressFinder
+from ringipam.core.leases.finding.claims import ClaimFinder
+from ringipam.core.leases.finding.item import Vacancy
 from ringipam.core.leases.releases import Releases
 from ringipam.core.members import election
 from ringipam.core.ownership import donor, possession
@@ -170,16 +172,16 @@ def callers_that_left_are_served(patch: pytest.MonkeyPatch) -> None:
 
 
 def asking_again_is_a_new_request(patch: pytest.MonkeyPatch) -> None:
-    find = Finder._find_address
+    find = AddressFinder.find
 
-    def forgetful(self: Finder, *asked: Any) -> object:
+    def forgetful(self: AddressFinder, *asked: Any) -> object:
         of, self.leases.of = self.leases.of, lambda _: []  # type: ignore[method-assign,assignment]
         try:
             return find(self, *asked)
         finally:
             self.leases.of = of  # type: ignore[method-assign]
 
-    patch.setattr(Finder, "_find_address", forgetful)
+    patch.setattr(AddressFinder, "find", forgetful)
 
 
 def a_newcomer_needs_no_witness(patch: pytest.MonkeyPatch) -> None:
@@ -187,10 +189,10 @@ def a_newcomer_needs_no_witness(patch: pytest.MonkeyPatch) -> None:
 
 
 def claims_ask_nobody(patch: pytest.MonkeyPatch) -> None:
-    def at_once(self: Finder, item: object, verb: ClaimAddress) -> object:
+    def at_once(self: ClaimFinder, item: object, verb: ClaimAddress) -> object:
         return Vacancy(verb.address, enclosing(verb.address, verb.prefix_len))
 
-    patch.setattr(Finder, "_find_claimed", at_once)
+    patch.setattr(ClaimFinder, "find", at_once)
 
 
 TURNS = {

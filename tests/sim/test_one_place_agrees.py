@@ -24,7 +24,7 @@ from ringipam.core.holders.table import AddressTable
 from ringipam.core.lasting.confirmations import Confirmations
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.lasting.rules import LastingRules
-from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.issuer import Issuer
 from ringipam.core.recovery.replica_merge import ReplicaMerge
 from ringipam.core.settings import name_of
 from ringipam.core.unleased.gateways import Gateways
@@ -81,7 +81,7 @@ class OnePlaceAgrees(Checker):
         self._before(AddressTable, "begin", self._leases)
         self._before(AddressTable, "begin_lasting", lambda use, change: self._leases(use, change.lease))
         self._before(run.features.uses, "begins", self._uses)
-        self._before(Allocator, "_store", self._repeats)
+        self._before(Issuer, "store", self._repeats)
         self._before(AddressTable, "end", lambda _, lease: self._ended.append(lease.at))
         self._before(Lasting, "end", self._ends_groups)
         self._before(AddressTable, "end_lasting", lambda use, change: self._compare(CONFIRMED, use._me, change.address))
@@ -172,11 +172,11 @@ def test_uses_begin_and_end_with_a_yes_of_the_one_place() -> None:
 @pytest.mark.parametrize(
     ("function", "question", "own_answer"),
     [
-        ("core.leases.finder:Finder._find_possessed", "self._rules.may_claim(verb)", "True"),
+        ("core.leases.finding.claims:ClaimFinder._find_possessed", "self._rules.may_claim(verb)", "True"),
         ("features.virtual.addresses:VirtualAddresses.usable", "self.rules.may_use(name, group, address)", "True"),
         ("features.machines.dhcp:Dhcp._doubt", "self.holders.why_not_offer(address)", '""'),
         ("features.spares.rules:Spares._keep", "self._may_resume(one)", "True"),
-        ("core.leases.finder:Finder._existing", "self._rules.may_repeat(lease)", "True"),
+        ("core.leases.finding.common:BaseFinder._existing", "self._rules.may_repeat(lease)", "True"),
         ("features.spares.rules:Spares._advance", "self._rules.may_end(lease, seen.configured)", "True"),
         ("features.virtual.leases:GroupLeases._check", "self._rules.due_to_end(unused)", "unused"),
         ("core.lasting.confirmations:Confirmations._collect", "self.rules.is_confirmed(task, change)", "not unready"),

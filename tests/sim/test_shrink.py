@@ -13,7 +13,7 @@ import pytest
 
 import sim.shrink.shrink
 from ringipam.api.leases import Allocate
-from ringipam.core.leases.finder import Finder
+from ringipam.core.leases.finding.addresses import AddressFinder
 from sim.__main__ import main
 from sim.actors.workload import Ask
 from sim.faults import KINDS, Fault
@@ -131,10 +131,10 @@ def test_another_checkers_failure_is_no_success(plant: Planting) -> None:
 
 
 def test_exceptions_are_the_same_if_their_type_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    def broken(self: Finder, item: object, verb: Allocate, *_: object) -> None:
+    def broken(self: AddressFinder, item: object, verb: Allocate, *_: object) -> None:
         raise {"h1": ZeroDivisionError, "h2": LookupError}.get(self.me.partition(".")[0], OSError)(verb.id)
 
-    monkeypatch.setattr(Finder, "_find_address", broken)
+    monkeypatch.setattr(AddressFinder, "find", broken)
     before = attempt(Plan(2))
     assert before is not None
 

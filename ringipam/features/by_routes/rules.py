@@ -9,9 +9,10 @@ from ringipam.core.durable import Stored
 from ringipam.core.holders.admission import Admission
 from ringipam.core.holders.holders import in_use
 from ringipam.core.holders.kinds.routed import competing, contradicting
-from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.explaining import Explaining
-from ringipam.core.leases.finder import Vacancy, is_address
+from ringipam.core.leases.finding.finder import is_address
+from ringipam.core.leases.finding.item import Vacancy
+from ringipam.core.leases.issuer import Issuer
 from ringipam.core.leases.repeated import relabelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
@@ -27,14 +28,14 @@ ASK_MS = 1_000
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Records(peer.state, peer.allocator, peer.explaining)]
+    return [Records(peer.state, peer.issuer, peer.explaining)]
 
 
 class Records(Part):
-    def __init__(self, state: State, allocator: Allocator, explaining: Explaining) -> None:
+    def __init__(self, state: State, issuer: Issuer, explaining: Explaining) -> None:
         super().__init__(state)
         self._rules = Admission(state)
-        self._allocator = allocator
+        self._issuer = issuer
         self._explaining = explaining
         self._checks: Waiting[RecordLease] = Waiting(state)
 
@@ -61,8 +62,8 @@ class Records(Part):
         if wanted.ticket == lease.ticket:
             self._rules.check_verified()
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
-        leased = self._allocator.save_labels(Leased(lease if wanted == lease else wanted, new=False))
-        self.effects.reply(request, self._allocator.told(leased))
+        leased = self._issuer.save_labels(Leased(lease if wanted == lease else wanted, new=False))
+        self.effects.reply(request, self._issuer.told(leased))
 
     def _record_new(self, request: int, verb: RecordLease) -> None:
         may_begin = self._rules.may_begin_by_routes(
@@ -76,8 +77,8 @@ class Records(Part):
             self._check(request, verb, is_searching=not may_begin)
             return
         claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
-        leased = self._allocator.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
-        self.effects.reply(request, self._allocator.told(leased))
+        leased = self._issuer.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
+        self.effects.reply(request, self._issuer.told(leased))
 
     def _check(self, request: int, verb: RecordLease, *, is_searching: bool) -> None:
         """End a dry run. A member can have the address although no route leads to it.

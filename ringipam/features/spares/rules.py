@@ -15,7 +15,7 @@ from ringipam.core.durable import Stored
 from ringipam.core.events import LeaseEnded
 from ringipam.core.holders.kinds.spare import SpareUse
 from ringipam.core.identity.former import still_asks
-from ringipam.core.leases.allocator import Allocator
+from ringipam.core.leases.issuer import Issuer
 from ringipam.core.leases.releases import Releases
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
@@ -63,16 +63,16 @@ RELEASE_AFTER_S = 600
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Spares(peer.state, peer.allocator, peer.releases)]
+    return [Spares(peer.state, peer.issuer, peer.releases)]
 
 
 class Spares(Part):
     """Each spare address or block is a lease of this host, so nobody else frees it. Its state is a label."""
 
-    def __init__(self, state: State, allocator: Allocator, releases: Releases) -> None:
+    def __init__(self, state: State, issuer: Issuer, releases: Releases) -> None:
         super().__init__(state)
         self._rules = SpareUse(state)
-        self._allocator = allocator
+        self._issuer = issuer
         self._releases = releases
         self._ids = self._stored_ids()
         """The holders of spare addresses, also without a lease, and those that the daemon was asked to create."""
@@ -319,5 +319,5 @@ class Spares(Part):
             lease = self._change(lease, ACTIVE)
         self.table.relabel(lease.changed({MARKED: mark_of(bits | bit if verb.on else bits & ~bit)}))
         if verb.on:  # the disk may be old, and its replica would replace this lease (S27)
-            self._allocator.told(Leased(lease, new=False))
+            self._issuer.told(Leased(lease, new=False))
         self.effects.reply(request, None)

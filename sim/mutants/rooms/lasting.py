@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core.lasting.answers import LastingAnswers
 from ringipam.core.lasting.confirmations import Confirmations
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.lasting.name_clashes import MachineNameClashes
@@ -52,6 +53,12 @@ MUTANTS = (
 )
 
 TESTED = (
+    caught_by_tests(
+        "S29",
+        "failed-request-ends-a-told-lease",
+        "A failed request for the address of a machine releases the lease that a repeated one was told.",
+        Edit(LastingAnswers._confirmed, " and not self._lasting.was_told(lease)", ""),
+    ),
     caught_by_tests(
         "S29",
         "late-release-ends-the-next-lease",

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.explaining import Explaining
-from ringipam.core.leases.finder import Finder, _same_labels
+from ringipam.core.leases.finding.addresses import AddressFinder
+from ringipam.core.leases.finding.blocks import BlockFinder
+from ringipam.core.leases.finding.claims import ClaimFinder
+from ringipam.core.leases.finding.common import same_labels
 from ringipam.core.leases.listing import Listings
 from ringipam.core.leases.repeated import asked_again, merged, relabelled
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
@@ -49,7 +52,7 @@ MUTANTS = (
                 Allocator._attempt,
                 "        if item.waiter is not None:\n",
                 "        if isinstance(one, Vacancy) and len(pending.items) > 1:\n"
-                "            one = self.issue(item.verb, one)\n"
+                "            one = self._issuer.issue(item.verb, one)\n"
                 "        if item.waiter is not None:\n",
             ),
         ),
@@ -74,7 +77,7 @@ MUTANTS = (
         "S7",
         "A claim succeeds whoever owns the address.",
         ("LeasesInsidePossession", "NoAddressLeasedTwice"),
-        (Edit(Finder._find_possessed, "if self.possession.possesses(*exactly):", "if True:"),),
+        (Edit(ClaimFinder._find_possessed, "if self.possession.possesses(*exactly):", "if True:"),),
     ),
     Mutant(
         "claim-of-the-same-id-elsewhere",
@@ -83,7 +86,7 @@ MUTANTS = (
         ("LeasesInsidePossession", "NoAddressLeasedTwice"),
         (
             Edit(
-                Finder._find_possessed,
+                ClaimFinder._find_possessed,
                 "        if denied is not None and denied.reason is Denial.IN_USE:",
                 "        if denied is not None and denied.holder == verb.id:\n"
                 "            return Vacancy(verb.address, subnet)\n"
@@ -97,7 +100,7 @@ MUTANTS = (
         "design, idempotence",
         "Who asks again for the same id and subnet gets a second lease.",
         ("OneAllocationEach", "SameAnswerAgain"),
-        (Edit(Finder._find_address, "if verb.id != ANONYMOUS:", "if False:"),),
+        (Edit(AddressFinder.find, "if verb.id != ANONYMOUS:", "if False:"),),
     ),
     Mutant(
         "no-space-while-searching",
@@ -106,7 +109,7 @@ MUTANTS = (
         ("NoSpaceIsTrue",),
         (
             Edit(
-                Finder._search,
+                AddressFinder._search,
                 "if self._awaits_donors(item, item.waiter) or not self._searches.owners(issuable).complete:",
                 "if not self._searches.owners(issuable).complete:",
             ),
@@ -120,7 +123,7 @@ MUTANTS = (
         ("AnswersFitTheQuestion",),
         (
             Edit(
-                Finder._find_address,
+                AddressFinder.find,
                 "self._available(source, taken)",
                 f"difference([self.ranges.all[0].issuable], {_OTHERS})",
             ),
@@ -134,7 +137,7 @@ MUTANTS = (
         ("AnswersFitTheQuestion",),
         (
             Edit(
-                Finder._find_address,
+                AddressFinder.find,
                 "self._available(source, taken)",
                 f"difference([source.subnet.range], {_OTHERS})",
             ),
@@ -145,7 +148,7 @@ MUTANTS = (
         "design, narrowed",
         "A container that asks for an address of a second interface is told that of the first.",
         ("SameAnswerAgain",),
-        (Edit(_same_labels, "for key in verb.same", "for key in ()"),),
+        (Edit(same_labels, "for key in verb.same", "for key in ()"),),
         shown=Shown(6),
     ),
     Mutant(
@@ -166,12 +169,6 @@ MUTANTS = (
 )
 
 TESTED = (
-    caught_by_tests(
-        "S29",
-        "failed-request-ends-a-told-lease",
-        "A failed request for the address of a machine releases the lease that a repeated one was told.",
-        Edit(Allocator._confirmed, " and not self._lasting.was_told(lease)", ""),
-    ),
     caught_by_tests(
         "S37",
         "starting-host-is-certain",
@@ -206,13 +203,13 @@ TESTED = (
         "blocks",
         "blocks-overlap",
         "A new block may contain an older one.",
-        Edit(Finder._free_block, "*self.leases.in_blocks(*within.range), ", ""),
+        Edit(BlockFinder._free_block, "*self.leases.in_blocks(*within.range), ", ""),
     ),
     caught_by_tests(
         "S33",
         "block-covers-the-subnet",
         "A chosen block may cover the host's --subnet, so that all its containers get addresses of that block.",
-        Edit(Finder._spared, "if subnet is not None and", "if False and"),
+        Edit(BlockFinder._spared, "if subnet is not None and", "if False and"),
     ),
     caught_by_tests(
         "S39",

@@ -62,7 +62,7 @@ REFUSE = {
     ),
 }
 REFUSE_TOO = {
-    "core/leases/finder.py": (2, "names the holder that the one place has found, here or on the owner"),
+    "core/leases/finding/claims.py": (2, "names the holder that the one place has found, here or on the owner"),
     "features/machines/rules.py": (2, "is about MAC addresses and names"),
     "features/by_routes/rules.py": (1, "names the holder that the one place has found"),
     "features/names/changes.py": (1, "refuses to remove a set of names, and no address"),

@@ -1,0 +1,94 @@
+"""Finds the block for a request, such as a /24 for a Docker network.
+
+The request gets the first of these that exists:
+
+1. The block that its id has already.
+2. A free block of this host.
+3. A block that another host grants. The ring shows who owns a block, but not whether the block is free. So the finder
+   lists some candidates once, and asks for one after the other. It fails when the last candidate is refused.
+
+Blocks never overlap, and no block is chosen that covers this host's `--subnet` (safety.md S33).
+"""
+
+from __future__ import annotations
+
+from ringipam.api.leases import AllocateBlock
+from ringipam.core.holders.silence import about_absent_owner
+from ringipam.core.leases.finding.common import BaseFinder
+from ringipam.core.leases.finding.item import Found, Item, Vacancy, Wait, claimed_by
+from ringipam.core.ring.intervals import difference
+from ringipam.errors import NoSpaceError
+from ringipam.model.address import Cidr, Range
+from ringipam.model.lease import BLOCK
+
+
+class BlockItem(Item):
+    candidates: list[Range] | None = None
+    """Blocks of other hosts to ask for, the last block first. None until they are listed."""
+
+    def start_over(self) -> None:
+        self.candidates = None
+
+
+class BlockFinder(BaseFinder):
+    def find(self, item: BlockItem, verb: AllocateBlock) -> Found | Wait:
+        leases, sources = self.leases.of(verb.id), item.sources
+        wanted = sources.listed or sources.current + sources.held_back
+        for lease in sources.in_listed(leases) if sources.listed else leases:
+            inside = any(source.subnet.range.covers(lease.block.range) for source in wanted)
+            if lease.class_ == BLOCK and lease.prefix_len == verb.prefix_len and inside:
+                return self._existing(lease, verb)
+        if self._must_wait():
+            return Wait.HOST
+        if self.pools.closed and claimed_by(verb) is None:
+            self._chooser.leave_out_closed(sources)
+        self._chooser.check_open(sources.current)
+        if (exactly := claimed_by(verb)) is not None:
+            self.holders.check_not_of_another(*exactly)
+        if (found := self._free_block(item, verb)) is not None:
+            return found if self._rules.may_begin_block(found.subnet.range) else Wait.ADMISSION
+        return self._search(item, verb)
+
+    def _free_block(self, item: BlockItem, verb: AllocateBlock) -> Vacancy | None:
+        if (exactly := claimed_by(verb)) is not None and self._rules.is_free_block(exactly):
+            return Vacancy(exactly.start, Cidr(exactly.start, verb.prefix_len))
+        for source in item.sources.current:
+            within = source.subnet
+            size = 1 << (within.bits - verb.prefix_len)
+            taken = [*self.leases.in_blocks(*within.range), *self.pools.unavailable(within.range)]
+            start = self.table.choose_block(within.range, size, [*taken, *self._spared(verb, size)])
+            if start is not None:
+                return Vacancy(start, Cidr(start, verb.prefix_len))
+        return None
+
+    def _spared(self, verb: AllocateBlock, size: int) -> list[Range]:
+        """This host's `--subnet`, if a chosen block could cover it. The host's containers would then get that block."""
+        subnet, is_named = self.settings.subnet, claimed_by(verb) is not None
+        return [subnet.range] if subnet is not None and subnet.size <= size and not is_named else []
+
+    def _search(self, item: BlockItem, verb: AllocateBlock) -> Found | Wait:
+        if item.candidates is None:
+            item.candidates = []
+            for source in item.sources.current:
+                size = 1 << (source.subnet.bits - verb.prefix_len)
+                for piece in difference(self.pools.available(source.subnet.range), self._spared(verb, size)):
+                    item.candidates = [*self._searches.blocks_elsewhere(piece, size), *item.candidates]
+        while item.candidates:
+            block = item.candidates[-1]
+            if item.waiter is None:
+                is_named = claimed_by(verb) is not None
+                item.waiter = self._searches.add_waiter(block, block.size, exact=True, is_named=is_named)
+            if self._searches.open_donors(item.waiter):
+                return Wait.SPACE
+            item.stop_search(self._searches)
+            item.candidates.pop()
+        if item.sources.held_back:
+            item.sources.add_held_back()
+            item.candidates = None
+            return self.find(item, verb)
+        where = item.sources.text()
+        text = f"no free block of /{verb.prefix_len} in {where}, here or on a host that can be reached"
+        exactly = claimed_by(verb)
+        owners = self.possession.ring.owners(*exactly) if exactly is not None else ()
+        step = next(filter(None, (about_absent_owner(self, owner) for owner in owners)), "")
+        raise NoSpaceError(f"{text}. {step}" if step else text)
