@@ -12,6 +12,7 @@ from ringipam.core.durable import Change, DropMeta, PutMeta
 from ringipam.core.events import Effect, Log, Persist, Reply
 from ringipam.core.keys import Key
 from ringipam.core.ring.quarantine import Rows
+from ringipam.core.unwired import never, no_text
 from ringipam.core.wire.fields import Body
 from ringipam.model.address import Range
 
@@ -54,9 +55,9 @@ class Effects:
         """Like `send`, for a message that depends only on the state of groups (core/passing.py)."""
         self.send_probe: Callable[[str, Body], None]
         """Like `send`, for a probe or its answer (core/passing.py)."""
-        self.is_passable: Callable[[Sequence[Change]], bool] = lambda _: False
+        self.is_passable: Callable[[Sequence[Change]], bool] = never
         """Returns whether marked messages and answers may pass a record with these changes (core/passing.py)."""
-        self.whence: Callable[[], str] = str
+        self.whence: Callable[[], str] = no_text
         """Describes the connection of the current message, for logs."""
         self._changes: list[Change] = []
         self._effects: list[Effect] = []

@@ -38,6 +38,7 @@ from ringipam.core.identity.history import History
 from ringipam.core.members.shared import STAYS, TWICE, SharedDocuments
 from ringipam.core.ring.quarantine import Rows
 from ringipam.core.unleased.address_reports import NEEDS
+from ringipam.core.unwired import never
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Ack, Ping, Standing
 from ringipam.model.lease import BLOCK, Lease
@@ -78,7 +79,7 @@ class Passing:
         self._holders = holders
         self._in_the_way: set[str] = set()
         """The numbers of the leases that cover an address of a group."""
-        self.serves_groups: Callable[[], bool] = bool
+        self.serves_groups: Callable[[], bool] = never
         """Returns whether this host has, wants or votes for a group."""
 
     def is_passable(self, changes: Sequence[Change]) -> bool:

@@ -56,6 +56,7 @@ from ringipam.core.plan.planner import Planner
 from ringipam.core.plan.usage import Usage
 from ringipam.core.recovery.claims_after_reboot import ClaimsAfterReboot
 from ringipam.core.recovery.recovery import Recovery
+from ringipam.core.recovery.replica_merge import ReplicaMerge
 from ringipam.core.recovery.replication import Replication
 from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
@@ -72,6 +73,7 @@ from ringipam.core.wire.election import Accept, Accepted, Prepare, Promise, Reje
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.links import Envelope, Hello, Message, Refused
 from ringipam.core.wire.members import Introduce
+from ringipam.core.wiring import wire
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import Lease
@@ -93,6 +95,10 @@ class Peer:
         """Features, checkers and tests may use the attributes without an underscore."""
         self.state = state = State(settings, stored, rng, now)
         self.space, self.register, self.shared = state.table.space, state.register, state.shared
+        self._has_entered = False
+        self._came_by = 0
+
+        # Each part gets the earlier parts that it calls. Timers that are due together run in this order.
         self.links = links = Links(state, stored)
         self.router = Router(state, links)
         self.election = election = Election(state, links, stored)
@@ -102,6 +108,7 @@ class Peer:
         obstacles = Obstacles(state, election, searches)
         self.receipts = Receipts(state, links)
         self._donor = Donor(state, links, stored)
+
         self.confirmations = Confirmations(state, self._donor)
         self.lasting = lasting = Lasting(state, self.confirmations)
         demand = Demand(state, searches, obstacles)
@@ -110,40 +117,37 @@ class Peer:
         self.releases = Releases(state, allocator, demand, lasting)
         self.surveys = Surveys(state)
         self.listings = listings = Listings(state)
+
         self._after_reboot = after_reboot = ClaimsAfterReboot(state, stored)
         pledges = Pledges(state, links, after_reboot)
         outcomes = Outcomes(state, pledges, stored)
         self._rounds = Rounds(state, links, pledges, RemovalPlans(state, pledges, listings), outcomes)
         self._leaving = Leaving(state, self.releases, lasting, after_reboot, self._donor, self._rounds, pledges)
         rejoins = Rejoins(state, links, election, after_reboot)
-        self.disputes = disputes = Disputes(state, links, searches)
+        self.disputes = disputes = Disputes(state, searches)
         resolutions = Resolutions(state, links, disputes, lasting.share)
         self.replication = replication = Replication(state, links, stored)
-        self._recovery = Recovery(state, links, listings, rejoins, after_reboot)
+        merge = ReplicaMerge(state)
+        self._recovery = Recovery(state, links, listings, rejoins, after_reboot, merge)
+
         self.explaining = Explaining(state, self.confirmations)
         self.planner = Planner(state, self.explaining)
         self._probes = ProbeExchange(state, stored)
         self._defaults = Defaults(state, stored)
+        wire(state, links, self.router, rejoins, disputes, merge, self._whence)
+
         added = [part for feature in features for part in feature(self, stored)]
         shown = links, election, allocator, obstacles, self._leaving, disputes, resolutions, replication
         views = Views(state, *shown, self.planner, usage, self._defaults, added)
+        other_ring = LeasesFromOtherRing(state, stored, searches, lasting, disputes)
         self._parts: tuple[Part, ...] = (
             *(links, election, self._gossip, searches, demand, allocator, self.releases, self._donor),
             *(self.confirmations, lasting, listings, pledges, outcomes, self._rounds, self._leaving, rejoins),
-            *(
-                disputes,
-                resolutions,
-                replication,
-                self._recovery,
-                LeasesFromOtherRing(state, stored, searches, lasting, disputes),
-            ),
+            *(disputes, resolutions, replication, self._recovery, other_ring),
             *(self.planner, usage, self.explaining, self._probes, self._defaults, views, self.receipts, self.surveys),
             *added,
         )
         self.connect_parts()
-        self._has_entered = False
-        self._came_by = 0
-        state.effects.whence = lambda: links.whence(self._came_by)
 
     def connect_parts(self) -> None:
         """Collect the handlers of all parts. Several parts may handle the same message."""
@@ -318,6 +322,9 @@ class Peer:
                 self.links.refused(link, reason)
             case _:
                 assert_never(message)
+
+    def _whence(self) -> str:
+        return self.links.whence(self._came_by)
 
     def _greeted(self, link: int, hello: Hello) -> None:
         state = self.state

@@ -55,7 +55,10 @@ class AddressNames:
 
 
 class State:
-    """The stored state of a peer, in memory. It is ahead of the disk by the changes in `effects`."""
+    """The stored state of a peer, in memory. It is ahead of the disk by the changes in `effects`.
+
+    A new state can be read. It follows changes only once its peer has assigned the callbacks (wiring.py).
+    """
 
     def __init__(self, settings: Settings, stored: Stored, rng: Rng, now: int) -> None:
         self.settings = settings
@@ -65,17 +68,15 @@ class State:
         self.timers = Timers(self.effects)
         self.cancellers: list[Callable[[int], None]] = []
         """Each function is called with a request whose caller has gone (core/waiting.py)."""
-        self.history = History(stored, rng.fork().token(12).lower(), self.effects)
+        self.leases = LeaseBook(stored.leases.values())
+        self.history = History(stored, rng.fork().token(12).lower(), self.leases, self.effects)
         self.former = FormerPeers(stored, self.history, self.effects)
         self.displaced = DisplacedLeases(stored, self.effects)
         self.members = Members(settings, stored, self.history, self.effects, rng.fork().shuffled)
         self.shared = SharedDocuments(settings, stored, self.members, self.effects)
         self.pools = self.shared.pools
         self.address_names = AddressNames()
-        self.ranges = Ranges(settings, stored, self.pools, self.effects)
-        self.ranges.promised_by_others = self.shared.may_be_added
-        self.leases = LeaseBook(stored.leases.values())
-        self.history.last_lease = lambda: self.leases.last
+        self.ranges = Ranges(settings, stored, self.pools, self.effects, self.shared.may_be_added)
         self.replicas = Replicas(stored, self.effects)
         self.register = Register(stored, self.effects)
         self.possession = Possession(self, stored)
@@ -84,7 +85,6 @@ class State:
         self.gateways = Gateways(self)
         self.table = AddressTable(self, stored)
         self.passing = Passing(self.history, self.shared, self.holders)
-        self.effects.is_passable = self.passing.is_passable
 
     def knows_documents(self) -> bool:
         """Whether this host has compared its documents since its start, or has nobody to compare with."""

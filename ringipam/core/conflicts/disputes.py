@@ -19,7 +19,6 @@ from typing import NamedTuple
 from ringipam.core.durable import Conflict
 from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.members.gossip import CHANGES_PAGE, pages
-from ringipam.core.members.links import Links
 from ringipam.core.members.shared import TWICE
 from ringipam.core.ownership.possession import RANGES_PER_MESSAGE_MAX, check_ranges
 from ringipam.core.ownership.search import TEMPORARY, Searches, Waiter
@@ -64,9 +63,8 @@ _NO_REPORT = 0, _Report()
 
 
 class Disputes(Part):
-    def __init__(self, state: State, links: Links, searches: Searches) -> None:
+    def __init__(self, state: State, searches: Searches) -> None:
         super().__init__(state)
-        links.unreported = self._unreported
         self._searches = searches
         self._number = self.history.boot << 32
         self._told: dict[str, tuple[int, _Report]] = {}
@@ -160,7 +158,7 @@ class Disputes(Part):
                 if (successor := self.shared.successor_of(owner)) not in ("", self.me):
                     self.effects.send(successor, dispute)  # it answers with the leases that it has restored there
 
-    def _unreported(self, peer: str) -> tuple[bool, tuple[Range, ...]]:
+    def unreported(self, peer: str) -> tuple[bool, tuple[Range, ...]]:
         """Return whether a peer has yet to confirm a report, and the addresses of all unconfirmed reports.
 
         The owner of these addresses must not count this host as heard, as it would then issue them (S12). `peer` may be

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from ringipam.core.gossip.patience import Patience
 from ringipam.core.gossip.roster import Roster
 from ringipam.core.settings import name_of
+from ringipam.core.unwired import never
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.links import Position
@@ -85,9 +86,9 @@ class Membership:
         self._selected: dict[str, tuple[str, ...]] = {}
         """The cached results of `_select`."""
         self.patience = Patience()
-        self.is_linked: Callable[[str], bool] = lambda _: False
+        self.is_linked: Callable[[str], bool] = never
         """Returns whether there is a link to a peer (core/members/links.py)."""
-        self.is_next_for_a_group: Callable[[str], bool] = lambda _: False
+        self.is_next_for_a_group: Callable[[str], bool] = never
         """Returns whether other hosts leave it to a member to take a group of virtual addresses."""
         self._store(me, 0)
         self._probe_ms = probe_ms

@@ -86,7 +86,6 @@ class AddressTable:
         self._strict_rests = StrictRests(self._settings, stored, self._effects)
         if self._possession.cluster:
             self._fill(stored)
-        self._possession.listener = self
 
     def _fill(self, stored: Stored) -> None:
         ring, now = self._possession.ring, self._effects.now

@@ -17,6 +17,7 @@ from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.identity.history import History
 from ringipam.core.settings import name_of
+from ringipam.core.unwired import never
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.model.lease import Lease
 
@@ -72,9 +73,8 @@ class FormerPeers:
         """Peers with this host's name whose replicas it does not need: it has heard them run, or kept their leases."""
         self.continues = keys.CONTINUES.read(stored.meta)
         """The peer that this host was before it was removed and rejoined."""
-        self.is_unsought: Callable[[str], bool] = lambda _: False
+        self.is_unsought: Callable[[str], bool] = never
         """Returns whether a peer may be a former peer for which no search has begun (recovery/replica_merge.py)."""
-        history.on_current = self._end_reconciled
 
     def note_reconciled(self, leases: Iterable[Lease]) -> None:
         """Remember leases that end as containers' leases. Lost data may have claims with the same numbers."""
@@ -97,7 +97,8 @@ class FormerPeers:
             self.reconciled.remove(number)
             self._effects.drop(keys.RECONCILED.of(number))
 
-    def _end_reconciled(self) -> None:
+    def end_reconciled(self) -> None:
+        """Forget the reconciled leases once no lost data can show them any more."""
         if not (self._history.issued_after or self.sought):
             self.drop_reconciled(self.reconciled)
 
@@ -117,7 +118,7 @@ class FormerPeers:
             self.sought[peer] = sought
         if sought != before:
             self.store_sought()
-            self._end_reconciled()
+            self.end_reconciled()
 
     def store_sought(self) -> None:
         if self.sought:

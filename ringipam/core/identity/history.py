@@ -22,8 +22,10 @@ from collections.abc import Callable, Sequence
 from ringipam.core import keys
 from ringipam.core.durable import PutPosition, Stored
 from ringipam.core.effects import Effects
+from ringipam.core.holders.book import LeaseBook
 from ringipam.core.identity.commits import ROLLED_BACK, CommitHistory
 from ringipam.core.settings import name_of
+from ringipam.core.unwired import do_nothing, never, no_peers
 from ringipam.core.wire.links import Position
 from ringipam.model.lease import LASTING, Lease
 
@@ -38,7 +40,8 @@ NAMES_MAX = 5
 class History:
     """This peer's commits, the last known positions of other peers, and why it may issue nothing (S12, S13, S23)."""
 
-    def __init__(self, stored: Stored, nonce: str, effects: Effects) -> None:
+    def __init__(self, stored: Stored, nonce: str, leases: LeaseBook, effects: Effects) -> None:
+        self._leases = leases
         self._effects = effects
         self.boot = keys.BOOTS.read(stored.meta) + 1
         """The number of this start."""
@@ -86,14 +89,12 @@ class History:
         """All members have once confirmed the data of this process. So it knows the leases that its containers have."""
         self.copy_until_ms = 0
         """Until when another process with this peer's identity counts as running."""
-        self.last_lease: Callable[[], str] = str
-        """Returns the number of the latest lease."""
-        self.continue_apart: Callable[[], bool] = bool
+        self.continue_apart: Callable[[], bool] = never
         """Makes this host a new peer if it has no data yet, and returns whether it did (rejoin.py)."""
-        self.on_current: Callable[[], object] = tuple
+        self.on_current: Callable[[], None] = do_nothing
         """Called when all members have confirmed the data (former.py)."""
-        self.others: Callable[[], list[str]] = list
-        """Returns the other members (members/members.py)."""
+        self.others: Callable[[], list[str]] = no_peers
+        """Returns the members that must confirm the data (members/shared.py)."""
 
     @property
     def on_hold(self) -> str:
@@ -155,7 +156,7 @@ class History:
     def begin(self) -> None:
         """Note the last lease and commit, as this host may make leases from old data from now on."""
         if not self.issued_after:
-            self.issued_after, self.doubted_at = self.last_lease(), self.commits.number
+            self.issued_after, self.doubted_at = self._leases.last, self.commits.number
             self._effects.put(keys.DOUBTED_AT, self.doubted_at)
             self._effects.put(keys.ISSUED_AFTER, self.issued_after)
 

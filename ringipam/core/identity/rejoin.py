@@ -74,7 +74,6 @@ class Rejoins(Part):
         super().__init__(state)
         self._after_reboot = after_reboot
         self._election = election
-        state.history.continue_apart = self._continue_apart
         self._links = links
         self._release_rules = ReleaseRules(state)
         self._rejoins: Waiting[Rejoin] = Waiting(state, lambda _: NotReadyError(NO_WITNESS))
@@ -99,7 +98,7 @@ class Rejoins(Part):
         if rival.nonce != self.history.commits.nonce:
             self.history.meet_copy(f"{sender} has met another host with this host's identity")
 
-    def _continue_apart(self) -> bool:
+    def continue_apart(self) -> bool:
         """Become a new peer if this peer has no data yet, like a clone of a template (safety.md S13)."""
         if self.possession.cluster or len(self.leases) or not self._election.has_accepted_nothing:
             return False

@@ -81,6 +81,10 @@ class _Refusal:
     """The ranges in the greeting of the other host."""
 
 
+def _nothing_unreported(_peer: str) -> tuple[bool, tuple[Range, ...]]:
+    return False, ()
+
+
 class Links(Part):
     """A link is usable after its `Hello` was accepted. Each peer has at most one usable link."""
 
@@ -101,18 +105,20 @@ class Links(Part):
         self._neighbours: list[str] | None = None
         """The cached neighbours in the ring `_neighbours_of`."""
         self._neighbours_of = ""
-        self.unreported: Callable[[str], tuple[bool, tuple[Range, ...]]] = lambda _: (False, ())
+        self.unreported: Callable[[str], tuple[bool, tuple[Range, ...]]] = _nothing_unreported
         """Returns whether a peer has yet to learn of leases here, and the value for `Recall.unreported`.
 
-        core/conflicts/disputes.py sets this function.
+        See core/conflicts/disputes.py.
         """
         self._timer = self.timers.new(self._close_silent)
-        self.members.is_linked = lambda peer: peer in self._by_peer
 
     # ── queries of other parts ───────────────────────────────────────────────────────────────────
 
     def link_to(self, peer: str) -> int | None:
         return self._by_peer.get(peer)
+
+    def has_link(self, peer: str) -> bool:
+        return peer in self._by_peer
 
     def linked(self) -> list[str]:
         """All peers with a usable link."""

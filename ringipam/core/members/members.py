@@ -47,14 +47,6 @@ class Members(Membership):
         me = Member(settings.peer, settings.address, 1, Health.ALIVE, (), tags=settings.tags, release=settings.release)
         super().__init__(me, settings.probe_ms, settings.probe_timeout_ms, shuffle)
         self._history = history
-        self.has_namesake: Callable[[], bool] = bool
-        """Returns whether another host has this host's name (shared.py)."""
-        # Former peers of this host that are not removed yet say nothing.
-        history.others = lambda: [
-            peer
-            for peer in self.others()
-            if name_of(peer) != settings.name or self.reachable(peer) or self.has_namesake()
-        ]
         self._effects = effects
         self._saved_ms = effects.now
         self.rumours = Rumours()

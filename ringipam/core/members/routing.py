@@ -10,7 +10,6 @@ passes on a message of another ring (safety.md S6).
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from itertools import islice
 
 from msgspec.structs import replace
@@ -18,7 +17,7 @@ from msgspec.structs import replace
 from ringipam.core.events import Send
 from ringipam.core.members.links import Links
 from ringipam.core.part import Part
-from ringipam.core.passing import send_passing, send_probe
+from ringipam.core.passing import send_passing
 from ringipam.core.state import State
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.links import Envelope
@@ -47,11 +46,9 @@ class Router(Part):
         self._seen: dict[tuple[str, int], None] = {}
         self._tried: dict[str, None] = {}
         """Targets of a first message that have not answered yet."""
-        self.effects.send = self._send
-        self.effects.send_passing = partial(self._send, mark=send_passing)
-        self.effects.send_probe = partial(self._send, mark=send_probe)
 
-    def _send(self, target: str, body: Body, mark: _Mark = Send) -> None:
+    def send(self, target: str, body: Body, mark: _Mark = Send) -> None:
+        """Parts call this as `effects.send`."""
         direct = self._links.link_to(target)
         if direct is not None:
             self.effects.emit(mark(direct, Envelope(self.possession.ring_id, body)))
@@ -67,7 +64,7 @@ class Router(Part):
         """
         neighbours = self._links.neighbours()
         if len(neighbours) <= FLOOD_MAX or target in self._via or self.members.is_linked(target):
-            self._send(target, body)
+            self.send(target, body)
             return
         envelope = Envelope(self.possession.ring_id, body, self.me, target, self.rng.bits64() >> 1, HOPS_MAX - 1)
         for peer in islice(self.rng.drawn(neighbours), max(1, len(self.members) // len(neighbours))):

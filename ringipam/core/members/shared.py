@@ -73,7 +73,7 @@ VERSIONS_MAX = 4
 class SharedDocuments:
     def __init__(self, settings: Settings, stored: Stored, members: Members, effects: Effects) -> None:
         self._me = settings.peer
-        members.has_namesake = lambda: settings.name in self.namesakes
+        self._name = settings.name
         self._members = members
         self._effects = effects
         self._by_operators = *BY_OPERATORS, *table_prefixes()
@@ -388,6 +388,14 @@ class SharedDocuments:
     def namesakes(self) -> set[str]:
         """The names that two hosts share. A shared name does not show whether a host came back as another peer."""
         return {name.removeprefix(NAMESAKES) for name in self.contents if name.startswith(NAMESAKES)}
+
+    def who_must_confirm(self) -> list[str]:
+        """The members that must confirm this host's data. Its former peers that are not removed yet say nothing."""
+        return [
+            peer
+            for peer in self._members.others()
+            if name_of(peer) != self._name or self._members.reachable(peer) or self._name in self.namesakes
+        ]
 
     def successor_of(self, peer: str) -> str:
         """Return the new id of a silent peer whose host came back without its data. "" if the peer may be running."""

@@ -24,10 +24,16 @@ class Ranges:
     Before this host has a ring, these are the ranges that it was launched with.
     """
 
-    def __init__(self, settings: Settings, stored: Stored, pools: Pools, effects: Effects) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        stored: Stored,
+        pools: Pools,
+        effects: Effects,
+        promised_by_others: Callable[[int], bool],
+    ) -> None:
         self._launched_with = self._subnet = settings.subnet
         self._pools = pools
-        pools.changed = lambda: self._set(self.all)
         self._effects = effects
         self.excluded = Intervals(settings.excluded)
         self.all: tuple[Cidr, ...] = ()
@@ -39,7 +45,7 @@ class Ranges:
         """The range that this host is about to add. It already accepts claims there."""
         promised = keys.PROMISED.read(stored.meta)
         self.promised = Range(*map(int, promised)) if promised else None
-        self.promised_by_others: Callable[[int], bool] = lambda _: False
+        self.promised_by_others = promised_by_others
         """Whether an address lies in a range that others have agreed to, perhaps before this host joined."""
         self.default: tuple[Source, ...] = ()
         """Where an address comes from if the request names no subnet."""
@@ -54,6 +60,10 @@ class Ranges:
             self._set(Cidr(*found) for found in stored.ranges.items())
         else:
             self._set(settings.ranges)
+
+    def note_pools(self) -> None:
+        """The pools have changed, and with them the order of the ranges."""
+        self._set(self.all)
 
     def learn(self, ranges: Iterable[Cidr]) -> bool:
         """Store new ranges. Return whether there were any."""

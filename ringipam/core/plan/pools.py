@@ -13,6 +13,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Mapping
 
 from ringipam.core.ring.intervals import Intervals, difference, merged, to_ranges
+from ringipam.core.unwired import do_nothing
 from ringipam.model.address import Cidr, Range, parse_address
 from ringipam.model.closed import RETIRED, Closed
 from ringipam.model.plan import Pool
@@ -26,8 +27,8 @@ class Pools:
         self._tags = tags
         self.all: Mapping[str, Pool] = {}
         """By name. A new object after every change."""
-        self.changed: Callable[[], None] = lambda: None
-        """Called after every change."""
+        self.changed: Callable[[], None] = do_nothing
+        """Called after every change (ownership/ranges.py)."""
         self.gateways: dict[int, list[str]] = {}
         """Address → the pools that name it as their gateway. After a partition, there can be several."""
         self.never_issued: tuple[Range, ...] = ()

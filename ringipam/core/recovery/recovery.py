@@ -50,11 +50,17 @@ HOLD_MS = 5_000
 
 class Recovery(Part):
     def __init__(
-        self, state: State, links: Links, listings: Listings, rejoins: Rejoins, after_reboot: ClaimsAfterReboot
+        self,
+        state: State,
+        links: Links,
+        listings: Listings,
+        rejoins: Rejoins,
+        after_reboot: ClaimsAfterReboot,
+        merge: ReplicaMerge,
     ) -> None:
         super().__init__(state)
         self._after_reboot = after_reboot
-        self._rules = ReplicaMerge(state)
+        self._rules = merge
         self._links = links
         self._listings = listings
         self._rejoins = rejoins
@@ -62,7 +68,6 @@ class Recovery(Part):
         self._hold_until_ms: int | None = None
         self._searching = False
         self._reported: set[str] = set()
-        self.former.is_unsought = self._rules.is_unsought
 
     def start(self) -> None:
         self.rng.continue_after(self.leases.last)

@@ -49,7 +49,7 @@ TESTED = (
         "confirmed-by-an-old-report",
         "A member relies on what a host has confirmed before it got the address back.",
         Edit(
-            Disputes._unreported,
+            Disputes.unreported,
             "if one != self._confirmed.get(owner, _NO_REPORT)[1]",
             "if owner not in self._confirmed",
         ),

@@ -16,6 +16,7 @@ from ringipam.api.views import ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.gossip.roster import POSITIONS
+from ringipam.core.holders.book import LeaseBook
 from ringipam.core.identity.history import History
 from ringipam.core.members.members import Members
 from ringipam.core.members.shared import DOCUMENTS_MAX, SharedDocuments
@@ -134,7 +135,7 @@ def test_a_dry_run_changes_nothing() -> None:
 
 def shared(peer: str) -> SharedDocuments:
     effects, stored, settings = Effects(0), Stored(), replace(Solo().settings, peer=peer)
-    members = Members(settings, stored, History(stored, "nonce", effects), effects, list)
+    members = Members(settings, stored, History(stored, "nonce", LeaseBook(()), effects), effects, list)
     return SharedDocuments(settings, stored, members, effects)
 
 

@@ -1,0 +1,19 @@
+"""The defaults of callbacks, until wiring.py or a feature assigns them. Without the feature, its default stays."""
+
+from __future__ import annotations
+
+
+def do_nothing() -> None:
+    pass
+
+
+def never(*_: object) -> bool:
+    return False
+
+
+def no_peers() -> list[str]:
+    return []
+
+
+def no_text() -> str:
+    return ""

@@ -1,0 +1,59 @@
+"""Assigns the callbacks by which one piece of the core calls a piece that is built after it.
+
+`State.__init__` and `Peer.__init__` build the core in order, and each constructor takes the earlier pieces that it
+needs. A call in the other direction is a callback. No constructor assigns a callback of another piece: `wire` assigns
+them all. News that can wait for the end of a step needs no callback, as `Peer._finish_step` passes it on.
+
+Assign methods, not closures. Exploration copies a peer (sim/explore), and a closure would go on using the original.
+
+A feature connects itself, in its function `parts` or in the constructors of its parts. It may use these hooks:
+
+    shared.on_news, shared.checks, leases.on_change, address_names      documents, leases and names
+    confirmations.rules.users, planner.groups, planner.table_checks     lasting leases and the address plan
+    passing.serves_groups, members.is_next_for_a_group                  groups of virtual addresses
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from ringipam.core.conflicts.disputes import Disputes
+from ringipam.core.identity.rejoin import Rejoins
+from ringipam.core.members.links import Links
+from ringipam.core.members.routing import Router
+from ringipam.core.passing import send_passing, send_probe
+from ringipam.core.recovery.replica_merge import ReplicaMerge
+from ringipam.core.state import State
+
+
+def wire(
+    state: State,
+    links: Links,
+    router: Router,
+    rejoins: Rejoins,
+    disputes: Disputes,
+    merge: ReplicaMerge,
+    whence: Callable[[], str],
+) -> None:
+    """Call this once, before the features are built. Each callback is described where it is declared."""
+    # What a step produces.
+    state.effects.send = router.send
+    state.effects.send_passing = partial(router.send, mark=send_passing)
+    state.effects.send_probe = partial(router.send, mark=send_probe)
+    state.effects.is_passable = state.passing.is_passable
+    state.effects.whence = whence
+
+    # Which addresses are free.
+    state.possession.listener = state.table
+    state.pools.changed = state.ranges.note_pools
+
+    # Whether this host's data is current.
+    state.history.others = state.shared.who_must_confirm
+    state.history.on_current = state.former.end_reconciled
+    state.history.continue_apart = rejoins.continue_apart
+    state.former.is_unsought = merge.is_unsought
+
+    # Links.
+    state.members.is_linked = links.has_link
+    links.unreported = disputes.unreported
