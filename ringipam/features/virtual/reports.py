@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from ringipam.core.holders.kinds.first_start import FirstStart
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.virtual.addresses import VirtualAddresses
+from ringipam.features.virtual.first_start import FirstStart
 from ringipam.features.virtual.groups import DRAINED, PINNED, Groups
 from ringipam.features.virtual.requests import (
     Drain,

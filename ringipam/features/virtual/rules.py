@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from ringipam.core.durable import Stored
-from ringipam.core.holders.kinds.first_start import FirstStart
 from ringipam.core.holders.kinds.virtual import was_introduced
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.features.virtual.addresses import VirtualAddresses
+from ringipam.features.virtual.first_start import FirstStart
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.leases import GroupLeases
 from ringipam.features.virtual.modes import Modes

@@ -11,7 +11,7 @@ Inside the cluster's ranges, a group uses an address only while it has a lasting
   Every member must also confirm a change to `majority`, as the group may still be up somewhere without the voters.
 
 Outside the ranges nobody leases addresses. There, the network and the members are asked before the first start
-(first_start.py).
+(features/virtual/first_start.py).
 """
 
 from __future__ import annotations
@@ -35,6 +35,10 @@ UNKNOWN_MS = 5_000
 """The addresses of an earlier process expire within this time. Until then, this host may have addresses unknowingly."""
 LEASE_MS = 20_000
 """An address that is up inside the ranges is leased by then, unless somebody else has it."""
+
+
+def _nobody_was_asked(_group: str, _address: int) -> bool:
+    return True
 
 
 def was_introduced(stored: Stored) -> bool:
@@ -61,7 +65,7 @@ class GroupUse(Part):
         super().__init__(state)
         self.is_introduced = is_introduced
         """Whether the members know this host."""
-        self.has_no_holder: Callable[[str, int], bool] = lambda _, __: True
+        self.has_no_holder: Callable[[str, int], bool] = _nobody_was_asked
         """Returns whether the members know no holder of a group's address outside the ranges."""
         self._unused_ms: dict[int, int] = {}
         """Leased address that its group does not have any more → since when this host knows that."""
