@@ -12,7 +12,9 @@ from ringipam.errors import RequestError
 from ringipam.model.address import Address, Cidr, Network, Range, parse_interface, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, OLDER_THAN_S_MAX, check_age
 from ringipam.model.lease import (
+    CONTAINER,
     EVERY_LEASE,
+    STATIC,
     Lease,
     LeaseFilter,
     check_filter,
@@ -157,7 +159,7 @@ class Allocate(Request[Leased], frozen=True):
     id: str
     subnet: Cidr | None
     timeout_ms: int
-    class_: str = "container"
+    class_: str = CONTAINER
     labels: Mapping[str, str] = {}
     span: Range | None = None
     avoid: tuple[int, ...] = ()
@@ -236,7 +238,7 @@ class ClaimAddress(Request[Leased], frozen=True):
     outside: bool = False
     """Allow an address outside the cluster's ranges, as Weave does. No other host is asked about it."""
     labels: Mapping[str, str] = {}
-    class_: str = "static"
+    class_: str = STATIC
     same: tuple[str, ...] = ()
     """As for `Allocate`. If the labels of a lease of `id` differ, the address is in use."""
     is_new: bool = False

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ringipam.model.lease import Lease, machine_of
+from ringipam.model.lease import USER, Lease, machine_of
 from ringipam.model.times import time_text
 
 SEEN = ("user", "machine")
 """The classes whose addresses can be unused. Other leases end with their use."""
 GROUPED: dict[str, Callable[[Lease], str]] = {
-    "user": lambda lease: lease.id.partition(":")[2] if lease.class_ == "user" else "",
+    "user": lambda lease: lease.id.partition(":")[2] if lease.class_ == USER else "",
     "machine": lambda lease: machine_of(lease.id).partition(":")[2],
     "class": lambda lease: lease.class_,
     "host": lambda lease: lease.host,

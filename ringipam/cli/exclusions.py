@@ -10,7 +10,7 @@ from ringipam.api.leases import Leases
 from ringipam.core.holders.exclusions import exclusions
 from ringipam.core.ring.intervals import Intervals, merged
 from ringipam.errors import RingIpamError
-from ringipam.model.lease import BLOCK, STATIC, Lease, is_own_gateway, with_address
+from ringipam.model.lease import BLOCK, GROUP, STATIC, Lease, is_own_gateway, with_address
 from ringipam.model.plan import read_documents
 
 if TYPE_CHECKING:
@@ -54,6 +54,6 @@ def _kept(changes: list[ChangeDict], when: Literal["before", "after"]) -> Interv
 def issued_within(kept: Intervals, leases: Iterable[Lease]) -> Iterator[Lease]:
     """Return the leases at excluded addresses. Claims are left out, as they are usually those of the devices."""
     for lease in leases:
-        is_named = lease.class_ in (STATIC, "group") or lease.is_named
+        is_named = lease.class_ in (STATIC, GROUP) or lease.is_named
         if (lease.class_ == BLOCK or is_own_gateway(lease) or not is_named) and kept.first(*lease.span) is not None:
             yield lease

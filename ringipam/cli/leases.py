@@ -20,11 +20,16 @@ from ringipam.model.address import address_text, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, check_age
 from ringipam.model.lease import (
     BLOCK,
+    CONTAINER,
     DESCRIPTION,
+    GROUP,
     LASTING,
     MAC_LABEL,
+    MACHINE,
     SHORT_ID_LENGTH,
+    SPARE_CLASS,
     STATIC,
+    USER,
     Lease,
     check_id,
     is_gateway_id,
@@ -65,7 +70,7 @@ from ringipam.terminal.output import (
     write_xlsx,
 )
 
-CLASSES = ("container", "static", "block", "user", "machine", "group", "spare")
+CLASSES = (CONTAINER, STATIC, BLOCK, USER, MACHINE, GROUP, SPARE_CLASS)
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 SORTED_BY: dict[str, Callable[[Lease], tuple[object, ...] | str]] = {
     "address": lambda lease: (lease.address.version, lease.address.packed),

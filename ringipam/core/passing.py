@@ -42,7 +42,7 @@ from ringipam.core.unwired import never
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Ack, Ping, Standing
 from ringipam.model.lease import BLOCK, Lease
-from ringipam.model.machine import DHCP, MACHINE
+from ringipam.model.machine import DHCP, MACHINES
 
 UNRELATED = frozenset(
     (
@@ -62,7 +62,7 @@ UNRELATED_KEYS = (
     keys.COPIED_TO.name,
 )
 """The prefixes of the keys in `meta` on which no group depends."""
-UNRELATED_DOCUMENTS = "pool/", MACHINE, DHCP, NEEDS, TWICE, STAYS
+UNRELATED_DOCUMENTS = "pool/", MACHINES, DHCP, NEEDS, TWICE, STAYS
 """The prefixes of the names of shared documents on which no group depends."""
 
 

@@ -55,6 +55,7 @@ from ringipam.model.counts import count_text
 from ringipam.model.lease import (
     BLOCK,
     LASTING,
+    MACHINE,
     Lease,
     holder_text,
     is_device,
@@ -430,7 +431,7 @@ class Views(Part):
             )
         if rivals := self.holders.without_lease(conflict.start, conflict.end):  # nothing else names them
             further = ", ".join(f"{_holder_of(one)} ({_addresses_of(one)})" for one in rivals[1:])
-            machines = ", ".join(one.id for one in rivals if one.class_ == "machine")
+            machines = ", ".join(one.id for one in rivals if one.class_ == MACHINE)
             sentences = (
                 self._advice_for(rivals[0]),
                 further and f"Before that, run `ringipam conflicts` again for what to do about {further}",

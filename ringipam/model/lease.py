@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Set
 from datetime import UTC, datetime
 from fnmatch import translate
 from functools import lru_cache
-from typing import NamedTuple, TypeVar, cast
+from typing import Final, NamedTuple, TypeVar, cast
 
 from msgspec.structs import replace
 
@@ -31,8 +31,6 @@ LABEL_LENGTH_MAX = 256
 CONTAINER_ID_LENGTH = 64
 SHORT_ID_LENGTH = 12
 """The part of a container's id that Docker and Podman show by default."""
-BLOCK = "block"
-"""The class of a lease that holds its whole subnet."""
 GATEWAY = "gateway:"
 """Ids of the gateways of container networks start with it."""
 TUNNEL = f"{GATEWAY}tunnel"
@@ -63,14 +61,23 @@ DESCRIPTION = "description"
 _OURS = {STATE, SINCE, MARKED, FOREIGN, MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, ENDING, MODE, PASSED, DESCRIPTION}
 DESCRIPTION_LENGTH_MAX = LABEL_LENGTH_MAX - len(DESCRIPTION)
 
-STATIC = "static"
+# The classes of leases. The wire, the database and JSON have these strings.
+CONTAINER: Final = "container"
+"""The class of an address that ends with its container."""
+BLOCK: Final = "block"
+"""The class of a lease that holds its whole subnet."""
+SPARE_CLASS = "spare"
+"""The class of a single spare address. `SPARE` is the beginning of its id."""
+USER, MACHINE, GROUP = "user", "machine", "group"
+"""The ids of these leases begin with the class and a colon (`lasting_class`)."""
+STATIC: Final = "static"
 """The class of an address that was claimed."""
-DEVICE = "user"
+DEVICE = USER
 """The class of an address that was claimed in a pool which is not managed, for a printer or another device.
 
 Its id has no prefix. Release 0.2 knows no other class that would fit.
 """
-LASTING = ("user", "machine", "group")
+LASTING = (USER, MACHINE, GROUP)
 """The classes of leases that outlive their host."""
 ANONYMOUS = "_"
 """Weave's id for a container without one. The id of its lease is then the address. No later request gets the same
@@ -311,7 +318,7 @@ def as_claimed(lease: Lease) -> Lease:
 
 def machine_of(holder: str) -> str:
     """Return the id of the machine that an interface belongs to, or the machine's own id; "" for any other id."""
-    return holder.partition("@")[0] if lasting_class(holder) == "machine" else ""
+    return holder.partition("@")[0] if lasting_class(holder) == MACHINE else ""
 
 
 def gateway_id(subnet: Cidr) -> str:
@@ -418,7 +425,7 @@ def check_new_holder(holder: str) -> str:
     machine, at, mac = holder.partition("@")
     if holder == "user:" or machine == "machine:":  # a script's variable was empty
         raise RequestError(f"the name of the {kind} is missing after {kind}:")
-    if kind == "machine" and at and not re.fullmatch(MAC_SPELLINGS, mac.lower()):  # it would end with that machine
+    if kind == MACHINE and at and not re.fullmatch(MAC_SPELLINGS, mac.lower()):  # it would end with that machine
         raise RequestError(
             f"{holder[:80]!r} would be an interface of {machine[:80]!r}: a MAC address must follow the @"
         )

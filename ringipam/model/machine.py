@@ -11,7 +11,7 @@ from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
 from ringipam.model.lease import DESCRIPTION, DEVICE, RENAMED, Lease, machine_of
 
-MACHINE, DHCP = "machine/", "dhcp/"
+MACHINES, DHCP = "machine/", "dhcp/"
 """Documents about a machine, and of a host with a DHCP server, which names the subnets that it serves."""
 
 MAC_LENGTH = len("02:00:5e:10:00:01")

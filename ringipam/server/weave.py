@@ -13,7 +13,17 @@ from ringipam.api.request import Permission, as_json
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX
-from ringipam.model.lease import ANONYMOUS, BLOCK, EXPOSED, Lease, check_former_holder, check_id, check_new_holder
+from ringipam.model.lease import (
+    ANONYMOUS,
+    BLOCK,
+    CONTAINER,
+    EXPOSED,
+    STATIC,
+    Lease,
+    check_former_holder,
+    check_id,
+    check_new_holder,
+)
 from ringipam.model.preference import passed_over
 from ringipam.server.http import TEXT, Response
 from ringipam.server.questions import default_subnets, leases_of, status_of
@@ -48,7 +58,7 @@ async def _allocate(asker: Asker, arguments: Arguments) -> Response:
     holder, timeout_ms = check_new_holder(arguments.path["id"]), TIMEOUT_MS
     subnet = _subnet_of(arguments) or await _default_of(asker, holder)
     # `reconcile` would release a `container` lease of the host itself.
-    class_ = "static" if holder == EXPOSED else "container"
+    class_ = STATIC if holder == EXPOSED else CONTAINER
     verb: Allocate | ClaimAddress = Allocate(holder, subnet, timeout_ms, class_, is_implied="net" not in arguments.path)
     leases = _inside(subnet, await leases_of(asker, holder))
     held = next((lease for lease in leases if lease.class_ != BLOCK), None)

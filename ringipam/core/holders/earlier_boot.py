@@ -9,7 +9,7 @@ from ringipam.core.state import State
 from ringipam.model.address import Range
 from ringipam.model.attachment import ASKED_FOR, BOOT, REAP_INTERVAL_S
 from ringipam.model.counts import count_text
-from ringipam.model.lease import is_gateway_id
+from ringipam.model.lease import CONTAINER, is_gateway_id
 from ringipam.model.times import age_text
 
 COUNTED_MAX = 5_000
@@ -27,7 +27,7 @@ def of_earlier_boot(state: State, wanted: Sequence[Range]) -> str:
         if (boot := lease.labels.get(BOOT)) is not None:
             is_old = boot != settings.boot_id and ASKED_FOR not in lease.labels
             by_cni += is_old and any(lease.at in one for one in wanted)
-        elif has_rebooted and lease.class_ == "container" and not is_gateway_id(lease.id):
+        elif has_rebooted and lease.class_ == CONTAINER and not is_gateway_id(lease.id):
             is_old = lease.since.timestamp() < settings.started_ms // 1000 and lease.lease not in leases.asked
             others += is_old and any(lease.at in one for one in wanted)
 

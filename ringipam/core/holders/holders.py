@@ -26,6 +26,10 @@ from ringipam.errors import InUseError
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from ringipam.model.lease import (
     BLOCK,
+    CONTAINER,
+    GROUP,
+    MACHINE,
+    SPARE_CLASS,
     STATIC,
     Lease,
     group_id,
@@ -132,7 +136,7 @@ class Holders:
     def beside_machines(self) -> list[int]:
         """The addresses of machines that a container or block of this host has too. All DHCP servers are told."""
         lasting = (lease for span in self._possession.in_conflict for lease in self._register.held_within(*span))
-        return [one.at for one in lasting if one.class_ == "machine" and self._leases.covering(one.at) is not None]
+        return [one.at for one in lasting if one.class_ == MACHINE and self._leases.covering(one.at) is not None]
 
     def offered_to_another(self, address: int, holder: str) -> Registration | None:
         """Return the removal of a machine that may still use an address, unless `holder` is that machine again."""
@@ -312,7 +316,7 @@ class Holders:
         Groups are left out, as the host of a group reports the address while it is up. A holder that has a new lease of
         the same addresses is left out too.
         """
-        rivals = (one for one in self._displaced.within(start, end) if one.class_ != "group")
+        rivals = (one for one in self._displaced.within(start, end) if one.class_ != GROUP)
         return [
             rival
             for rival in rivals
@@ -442,12 +446,12 @@ def may_be_router(lasting: Lease) -> bool:
     A user or machine can be the router only if it has claimed the gateway, or an address that was in use (S37).
     """
     has_answered = bool(lasting.foreign) and not lasting.has_brought_gateway  # the other ring may have had its own LAN
-    return lasting.class_ == "group" or is_device(lasting) or lasting.is_named or has_answered
+    return lasting.class_ == GROUP or is_device(lasting) or lasting.is_named or has_answered
 
 
 def is_no_router(lease: Lease) -> bool:
     """Whether a holder cannot be a router. A block may contain a router, but a spare block is wholly on its host."""
-    return lease.class_ in ("container", "spare") or bool(spare_pool(lease.id))
+    return lease.class_ in (CONTAINER, SPARE_CLASS) or bool(spare_pool(lease.id))
 
 
 def may_still_use(ended: Lease) -> InUseError:
@@ -457,7 +461,7 @@ def may_still_use(ended: Lease) -> InUseError:
 
 def removed_machine(ended: Lease) -> str:
     """Name the machine that had an address. `ended` is its last lease, which may be that of a later holder."""
-    return ended.id if ended.class_ == "machine" else "a removed machine"
+    return ended.id if ended.class_ == MACHINE else "a removed machine"
 
 
 def among(addresses: Collection[int], start: int, end: int) -> list[int]:

@@ -12,7 +12,16 @@ from ringipam.api.leases import Reconcile
 from ringipam.core.holders.wording import instead_of_release
 from ringipam.core.part import Part
 from ringipam.errors import RequestError
-from ringipam.model.lease import ACTIVE, STANDBY, Lease, is_nameless, is_tunnel_address, not_listed, spare_pool
+from ringipam.model.lease import (
+    ACTIVE,
+    CONTAINER,
+    STANDBY,
+    Lease,
+    is_nameless,
+    is_tunnel_address,
+    not_listed,
+    spare_pool,
+)
 
 SINCE_MS = 999
 """`since` is in whole seconds, so a lease may be younger by this much."""
@@ -90,7 +99,7 @@ def orphaned(leases: Iterable[Lease], verb: Reconcile, now_ms: int) -> list[Leas
     return [
         lease
         for lease in not_listed(leases, verb.live)
-        if lease.class_ == "container"
+        if lease.class_ == CONTAINER
         and not lease.via
         and not is_nameless(lease)
         and lease.labels.items() >= verb.labels.items()

@@ -49,7 +49,7 @@ from ringipam.core.wire.members import Free
 from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
-from ringipam.model.lease import LASTING, STATIC, Lease
+from ringipam.model.lease import LASTING, MACHINE, STATIC, Lease
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -281,7 +281,7 @@ class AddressTable:
         catching up cannot tell whether the pool had DHCP back then, so it assumes DHCP.
         """
         is_catching_up = not (self._shared.compared and self._register.compared) and bool(self._members.others())
-        if ended.lease.class_ == "machine" and (ended.address in self._shared.pools.had_dhcp or is_catching_up):
+        if ended.lease.class_ == MACHINE and (ended.address in self._shared.pools.had_dhcp or is_catching_up):
             self._holders.offered[ended.address] = self._effects.now + self._settings.offered_ms
             self._effects.put(keys.OFFERED.of(address_text(ended.address)), True)
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ringipam.core.part import Part
-from ringipam.model.lease import ACTIVE, BLOCK, Lease, machine_of, spare_pool
-from ringipam.model.machine import MACHINE
+from ringipam.model.lease import ACTIVE, BLOCK, GROUP, Lease, machine_of, spare_pool
+from ringipam.model.machine import MACHINES
 
 
 def holder_meant(part: Part, holder: str) -> str:
@@ -29,7 +29,7 @@ def holder_to_end(part: Part, holder: str) -> str:
 
 
 def _was_added(part: Part, machine: str) -> bool:
-    return MACHINE + machine.removeprefix("machine:") in part.shared.documents
+    return MACHINES + machine.removeprefix("machine:") in part.shared.documents
 
 
 def _was_only_leased(part: Part, machine: str) -> bool:
@@ -44,7 +44,7 @@ def may_lack_pool(part: Part, name: str) -> bool:
 
 def instead_of_release(lease: Lease) -> str:
     """What ends the lease of a group, or of a spare address that is in use; "" for all others."""
-    if lease.class_ == "group":
+    if lease.class_ == GROUP:
         group = lease.id.partition(":")[2]
         wait = "wait about a minute, in which all members are up and none is fenced"
         return f"take {lease.address} out of the group {group} with `ringipam apply` and {wait}"

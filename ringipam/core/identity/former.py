@@ -19,7 +19,7 @@ from ringipam.core.identity.history import History
 from ringipam.core.settings import name_of
 from ringipam.core.unwired import never
 from ringipam.core.wire.limits import COUNTER_MAX
-from ringipam.model.lease import Lease
+from ringipam.model.lease import CONTAINER, Lease
 
 
 class ReplicaSearch(NamedTuple):
@@ -80,7 +80,7 @@ class FormerPeers:
         """Remember leases that end as containers' leases. Lost data may have claims with the same numbers."""
         last = max([self._history.issued_after, *(one.after for one in self.sought.values())])
         self.store_reconciled(
-            [one.lease for one in leases if one.lease <= last and one.class_ == "container" and not one.via]
+            [one.lease for one in leases if one.lease <= last and one.class_ == CONTAINER and not one.via]
         )
 
     def has_forgotten(self, claim: Lease, after: str) -> bool:

@@ -39,7 +39,7 @@ from ringipam.core.wire.members import Health, Introduce, Introduced, Member, St
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, address_text
 from ringipam.model.counts import count_text
-from ringipam.model.lease import FIRST_MAC, LASTING, Lease, machine_of
+from ringipam.model.lease import FIRST_MAC, GROUP, LASTING, Lease, machine_of
 
 AFTER_REJOIN = (
     "nothing here uses an address that `ringipam list` does not show under its id"
@@ -236,7 +236,7 @@ class Rejoins(Part):
 
     def _shared_leases(self) -> list[Lease]:
         """The leases of users, machines and devices: those in this ring's register, and those from an earlier ring."""
-        return [*(lease for lease in self.register.held_within() if lease.class_ != "group"), *self.holders.reserved()]
+        return [*(lease for lease in self.register.held_within() if lease.class_ != GROUP), *self.holders.reserved()]
 
     def _with_machine(self, lease: Lease) -> Lease:
         """Note which hardware has a lease, as the other ring may have another machine of the same name."""

@@ -19,7 +19,7 @@ from ringipam.core.part import Part
 from ringipam.core.state import State
 from ringipam.core.waiting import Waiting
 from ringipam.errors import NotReadyError, RingIpamError
-from ringipam.model.lease import LASTING, NAMED, Lease, as_claimed
+from ringipam.model.lease import LASTING, MACHINE, NAMED, Lease, as_claimed
 
 
 class LastingAnswers(Part):
@@ -49,7 +49,7 @@ class LastingAnswers(Part):
         if request not in self._unconfirmed.open:
             return
         lease = self.register.at(answer.lease.at) or answer.lease
-        if error is None and lease.class_ == "machine" and self._servers.is_contested(lease, answer.lease):
+        if error is None and lease.class_ == MACHINE and self._servers.is_contested(lease, answer.lease):
             text = f"{lease.hardware} has got {lease.address} of {lease.id} meanwhile: see `ringipam machine list`"
             self._unconfirmed.answer(request, NotReadyError(text))
         elif error is None:

@@ -27,7 +27,7 @@ from collections.abc import Mapping
 from ringipam.core.part import Part
 from ringipam.core.wire.leases import ChangeLasting
 from ringipam.errors import InUseError, RequestError
-from ringipam.model.lease import ENDING, MAC_LABEL, Lease, machine_id, machine_of
+from ringipam.model.lease import ENDING, MAC_LABEL, MACHINE, Lease, machine_id, machine_of
 from ringipam.model.mac import MAC
 
 TOGETHER_MS = 10_000
@@ -39,7 +39,7 @@ FOR_OTHER_HARDWARE = {MAC_LABEL: "", ENDING: ""}
 class Servers(Part):
     def of(self, lease: Lease) -> list[str]:
         """The hosts whose DHCP servers may offer an address, whether they can be reached or not."""
-        if lease.class_ != "machine":
+        if lease.class_ != MACHINE:
             return []
         found = (peer for peer, subnets in self.shared.dhcp.items() if any(lease.at in one.range for one in subnets))
         return [peer for peer in found if peer in self.members and not self.members.gone(peer)]
@@ -110,5 +110,5 @@ class Servers(Part):
 
 def offered_mac(lease: Lease | None) -> str:
     """The interface that gets the address of a lease by DHCP, or ""."""
-    mac = lease.mac if lease is not None and lease.class_ == "machine" else ""
+    mac = lease.mac if lease is not None and lease.class_ == MACHINE else ""
     return mac if MAC.fullmatch(mac) else ""

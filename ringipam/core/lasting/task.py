@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from ringipam.core.wire.leases import Registration
 from ringipam.errors import NotReadyError, RingIpamError
-from ringipam.model.lease import ENDING, MAC_LABEL, USED_BY, Lease
+from ringipam.model.lease import ENDING, GROUP, MAC_LABEL, USED_BY, Lease
 from ringipam.model.public import NO_LABELS
 
 OnResult = Callable[[RingIpamError | None], None]
@@ -66,7 +66,7 @@ class Task:
     @property
     def keeps_lease(self) -> bool:
         """Whether no earlier release may end the lease afterwards. A group follows its lease by itself."""
-        return self.labels.get(ENDING) == "" and not self.withdraws and self.lease.class_ != "group"
+        return self.labels.get(ENDING) == "" and not self.withdraws and self.lease.class_ != GROUP
 
     @property
     def wanted(self) -> Mapping[str, str]:

@@ -29,7 +29,7 @@ from ringipam.core.unleased.gateways import Heard
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
 from ringipam.model.address import Range, address_text
-from ringipam.model.lease import SPARE, Lease, as_claimed, machine_of
+from ringipam.model.lease import GROUP, SPARE, Lease, as_claimed, machine_of
 from ringipam.model.plan import description_in
 from ringipam.model.times import age_text
 
@@ -197,7 +197,7 @@ class Explaining(Part):
         within = self.ranges.of(address)
         silent = [peer for peer in self.members.others() if not self.members.reachable(peer)]
         leases = sorted(map(as_claimed, _leases(inquiry)), key=lambda lease: lease.lease)
-        ending = any(lease.is_ending and lease.class_ == "group" for lease in leases)
+        ending = any(lease.is_ending and lease.class_ == GROUP for lease in leases)
         unready = {*silent, *(peer for answer in inquiry.answers.values() for peer in answer.waits_for)}
         # A spare address has a line for each of its states, which follows its id.
         lines = {

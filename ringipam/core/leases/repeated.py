@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.errors import NotReadyError
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
-from ringipam.model.lease import DESCRIPTION, LABELS_MAX, MARKED, NAMED, STATIC, VIA, Lease, fitted
+from ringipam.model.lease import CONTAINER, DESCRIPTION, LABELS_MAX, MARKED, NAMED, STATIC, VIA, Lease, fitted
 from ringipam.model.marks import bits_of, mark_of
 from ringipam.model.public import NO_LABELS
 
@@ -38,7 +38,7 @@ def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> 
         lease = lease.changed(note)
     if BOOT in lease.labels and VIA not in verb.labels:
         lease = lease.changed({ASKED_FOR: "1"})
-    if lease.class_ == "container" and not isinstance(verb, AllocateBlock) and verb.class_ == STATIC and not lease.via:
+    if lease.class_ == CONTAINER and not isinstance(verb, AllocateBlock) and verb.class_ == STATIC and not lease.via:
         lease = replace(lease.changed({NAMED: "1"}), class_=STATIC)  # replicas are compared by their labels
     return lease
 

@@ -29,10 +29,10 @@ from ringipam.model.address import Cidr, Range, enclosing
 from ringipam.model.closed import read_closed
 from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 from ringipam.model.mac import MAC
-from ringipam.model.machine import DHCP, MACHINE, Machine, as_device, read_machine, read_subnets
+from ringipam.model.machine import DHCP, MACHINES, Machine, as_device, read_machine, read_subnets
 from ringipam.model.plan import WHOLE, Plan, overlaps, read_documents, table_prefixes, without_contested
 
-BY_OPERATORS = "pool/", "group/", MACHINE
+BY_OPERATORS = "pool/", "group/", MACHINES
 """The prefixes of the documents that operators change. Hosts write all other documents."""
 SEARCHED = "searched/"
 """The documents that name the mode of a group, and its addresses outside the ranges that were up."""
@@ -57,7 +57,7 @@ STAYS = "stays/"
 """The documents that name the pod for which an address is kept (features/pods)."""
 TOKEN = "token/"
 """The documents with the hashes of shared tokens (features/tenants)."""
-MANY = MACHINE, NEEDS, KEPT, FORMER, TWICE, STAYS, TOKEN
+MANY = MACHINES, NEEDS, KEPT, FORMER, TWICE, STAYS, TOKEN
 """The kinds of documents of which there can be `MACHINES_MAX`."""
 HERE = OWN, LOST
 """The uses of an address that is on a host now."""
@@ -262,7 +262,7 @@ class SharedDocuments:
         if versions[0].content:
             self.contents[name] = versions[0].content
         kind, _, own = name.partition("/")
-        if kind == MACHINE[:-1]:
+        if kind == MACHINES[:-1]:
             former, machine = self.machines.pop(own, None), read_machine(versions[0].content)
             if former is not None and self.machine_of_mac.get(former.mac) == own:
                 del self.machine_of_mac[former.mac]
@@ -359,11 +359,11 @@ class SharedDocuments:
     def of_machine(self, lease: Lease) -> tuple[DocumentVersion, ...]:
         """Return the versions of the document from which `mac_for` takes the MAC address of a lease, if any."""
         name = machine_of(lease.id).removeprefix("machine:")
-        return self.documents.get(f"{MACHINE}{name}", ()) if name else ()
+        return self.documents.get(f"{MACHINES}{name}", ()) if name else ()
 
     def macs_of(self, name: str) -> set[str]:
         """Return the MAC address of a machine, or several addresses if two machines got the name at the same time."""
-        found = (read_machine(version.content) for version in self.documents.get(f"{MACHINE}{name}", ()))
+        found = (read_machine(version.content) for version in self.documents.get(f"{MACHINES}{name}", ()))
         return {machine.mac for machine in found if machine is not None}
 
     def as_here(self, lease: Lease, brought: str = "") -> Lease:
@@ -449,7 +449,7 @@ class SharedDocuments:
         hosts = [name_of(version.writer) for version in self.documents[name]]
         entry = name.removeprefix(WHOLE).replace("/", " ")
         advice = "compare with `ringipam export`, then `ringipam apply` the right plan"
-        if name.startswith(MACHINE):
+        if name.startswith(MACHINES):
             advice = "see `ringipam machine list`, and repeat the right change"
         return (
             f"the {entry} was changed on {' and '.join(hosts)} at the same time, and the change of"

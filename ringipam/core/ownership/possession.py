@@ -44,7 +44,7 @@ from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
-from ringipam.model.lease import MAC_LABEL, WITHHELD
+from ringipam.model.lease import MAC_LABEL, MACHINE, WITHHELD
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -258,7 +258,7 @@ class Possession:
             # (S29). It skips ended leases: storing an end would also end a later lease that the takeover has missed.
             for change in [change for change in self._register.within(start, end) if change.held]:
                 lease = change.lease
-                if lease.class_ == "machine" and lease.mac and change.claim.epoch < old.epoch:
+                if lease.class_ == MACHINE and lease.mac and change.claim.epoch < old.epoch:
                     # The previous takeover missed this lease. No server may offer it until its owner confirms it (S30).
                     lease = lease.changed({MAC_LABEL: "", WITHHELD: lease.mac})
                 self._register.restamp(change._replace(lease=lease), new, change.number)

@@ -9,7 +9,7 @@ from ringipam.core.part import Part
 from ringipam.errors import InUseError, OutOfRangeError
 from ringipam.model.address import address_text, enclosing
 from ringipam.model.closed import RETIRED
-from ringipam.model.lease import Lease, holder_text, lasting_class
+from ringipam.model.lease import GROUP, Lease, holder_text, lasting_class
 from ringipam.model.plan import Plan, Pool
 
 
@@ -39,7 +39,7 @@ class PlanChecks(Part):
 
 def why_not_plan(address: int, leases: Iterable[Lease], use: str, *, is_virtual: bool) -> InUseError | None:
     """Return why an address with these leases cannot get a `use`. A claimed device can be a pool's router."""
-    for lease in (one for one in leases if one.class_ != "group"):
+    for lease in (one for one in leases if one.class_ != GROUP):
         if is_virtual or is_no_router(lease) or lasting_class(lease.id):
             text = f"{address_text(address)} cannot be {use}: {holder_text(lease)} on {lease.host} has it"
             return InUseError(text, holder={"id": lease.id, "host": lease.host})

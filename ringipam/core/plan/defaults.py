@@ -16,6 +16,7 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State
 from ringipam.model.address import Cidr
+from ringipam.model.lease import CONTAINER
 from ringipam.model.preference import passed_over
 
 PLAN_MS = 2_000
@@ -75,9 +76,7 @@ class Defaults(Part):
         leases = self.leases.by_number
         if former not in self._earlier:
             earlier = map(leases.get, leases.irange(maximum=self._passed.get(str(former), "")))
-            self._earlier[former] = [
-                one.lease for one in earlier if one.class_ == "container" and one.at in former.range
-            ]
+            self._earlier[former] = [one.lease for one in earlier if one.class_ == CONTAINER and one.at in former.range]
         numbers = self._earlier[former]
         while numbers and numbers[-1] not in leases:
             numbers.pop()

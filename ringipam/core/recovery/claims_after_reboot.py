@@ -29,6 +29,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.model.address import Range
 from ringipam.model.lease import (
     BLOCK,
+    CONTAINER,
     EXPOSED,
     NAMED,
     OVERTAKEN,
@@ -98,7 +99,7 @@ class ClaimsAfterReboot(Part):
             own = self.leases.at(lease.at)
             if own is None or (own.id, own.span) != (lease.id, lease.span):
                 continue
-            if (own.class_, lease.class_) == ("container", STATIC):
+            if (own.class_, lease.class_) == (CONTAINER, STATIC):
                 self.table.relabel(replace(own, class_=STATIC, labels=lease.labels).changed({NAMED: "1"}))
             elif own.class_ == lease.class_ == BLOCK and first_number(own) > first_number(lease):
                 self.table.relabel(own.changed({REPEATS: first_number(lease)}))

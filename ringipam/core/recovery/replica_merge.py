@@ -30,7 +30,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.leases import ReplicaInfo
 from ringipam.model.address import ALL_ADDRESSES
-from ringipam.model.lease import ACTIVE, BLOCK, STATIC, Lease, is_made_by_hand, spare_pool
+from ringipam.model.lease import ACTIVE, BLOCK, CONTAINER, STATIC, Lease, is_made_by_hand, spare_pool
 
 LINGER_MS = 30_000
 """The links of a process that has ended are gone by then."""
@@ -215,7 +215,7 @@ class ReplicaMerge(Part):
 
     def outliving_reboot(self, peer: str, leases: Iterable[Lease]) -> list[Lease]:
         """The leases from another boot that count: claims, blocks and marks whose addresses this peer would issue."""
-        lasting = (one for one in leases if one.class_ != "container") if self.shared.was_restored_by(peer) else ()
+        lasting = (one for one in leases if one.class_ != CONTAINER) if self.shared.was_restored_by(peer) else ()
         return [one for one in lasting if self.possession.ring.at(one.at).owner == self.me]
 
     def hidden_claims(self, peer: str, leases: Iterable[Lease], after: str) -> list[Lease]:

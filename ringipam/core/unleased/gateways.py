@@ -22,7 +22,7 @@ from ringipam.core.settings import name_of
 from ringipam.core.wire.leases import AddressFound, AddressQuery, Registration
 from ringipam.errors import InUseError, NotReadyError, RingIpamError
 from ringipam.model.address import address_text
-from ringipam.model.lease import STATIC, Lease, as_claimed, holder_text, is_gateway_id, is_own_gateway
+from ringipam.model.lease import CONTAINER, GROUP, STATIC, Lease, as_claimed, holder_text, is_gateway_id, is_own_gateway
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -180,7 +180,7 @@ class Gateways:
         """The leases that conflict with a gateway of this host. A lease that was claimed here stands for this host."""
         there = [at for at in self._unleased.gateways_here() if at not in self._holders.configured]
         lasting = filter(None, map(self._register.at, there))
-        others = (one for one in lasting if one.class_ == "group" or one.host != self._settings.name)
+        others = (one for one in lasting if one.class_ == GROUP or one.host != self._settings.name)
         containers = filter(_is_in_container, filter(None, map(self._leases.at, there)))
         return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *containers]
 
@@ -242,4 +242,4 @@ def _any_of(peers: Iterable[str]) -> str:
 def _is_in_container(lease: Lease) -> bool:
     """Whether an address cannot be meant for the host. An address that Docker names can be an auxiliary address."""
     is_of_runtime = lease.via == "cni" or (lease.via == "docker" and not lease.is_named)
-    return is_of_runtime and lease.class_ == "container" and not is_gateway_id(lease.id)
+    return is_of_runtime and lease.class_ == CONTAINER and not is_gateway_id(lease.id)

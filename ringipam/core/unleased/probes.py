@@ -30,7 +30,7 @@ from ringipam.core.unleased.address_reports import (
 )
 from ringipam.core.waiting import Waiting
 from ringipam.model.address import parse_address, to_address
-from ringipam.model.lease import GATEWAY, STATIC, Lease, spare_pool
+from ringipam.model.lease import GATEWAY, GROUP, STATIC, Lease, spare_pool
 
 PARK_MS = TELL_MS = 5_000
 CHECK_MS = 1_000
@@ -161,7 +161,7 @@ class ProbeExchange(Part):
         if lease is None:
             return False
         is_claimed = lease.class_ == STATIC and lease.at == address and lease.via in ("", NAMED_GATEWAY)
-        return lease.class_ != "group" and not is_claimed
+        return lease.class_ != GROUP and not is_claimed
 
     def _is_in_block(self, address: int) -> bool:
         """Whether only a block covers an address, and containers can get it."""

@@ -21,7 +21,7 @@ from ringipam.features.dns.requests import AwaitNamesWanted, ChangeNames, NameCo
 from ringipam.model.address import address_text
 from ringipam.model.counts import count_text
 from ringipam.model.endpoint import Endpoint
-from ringipam.model.lease import BLOCK, LABEL_LENGTH_MAX, LABELS_MAX, Lease
+from ringipam.model.lease import BLOCK, CONTAINER, LABEL_LENGTH_MAX, LABELS_MAX, Lease
 from ringipam.model.networks import DOCUMENTS
 
 PUSH_MS = 500
@@ -80,7 +80,7 @@ class Publisher(Part):
     def together_with(self, address: int) -> set[int]:
         """Return all addresses of the container of this host that has an address. Leases tell those of CNI."""
         lease, endpoint = self.leases.at(address), self._containers.get(address)
-        is_one = lease is not None and lease.via == "cni" and lease.class_ == "container"
+        is_one = lease is not None and lease.via == "cni" and lease.class_ == CONTAINER
         same = self.leases.of(lease.id) if lease is not None and is_one else ()
         return {address, *(endpoint.together if endpoint else ()), *(one.at for one in same)}
 

@@ -30,6 +30,7 @@ from ringipam.model.attachment import BOOT, NETNS_ID, NETWORK
 from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
+    CONTAINER,
     DESCRIPTION,
     DESCRIPTION_LENGTH_MAX,
     EXPOSED,
@@ -47,7 +48,7 @@ from ringipam.model.lease import (
 )
 from ringipam.model.plan import POOLS_MAX, Pool, read_plan
 
-ISSUED = ("container", BLOCK)
+ISSUED = (CONTAINER, BLOCK)
 COLLISION = (
     "another host has containers at the same addresses, as both have used this subnet. Import the rest with --partial,"
     " switch the network to ringipam, and restart the listed containers of this host: they get new addresses. Until"
@@ -446,7 +447,7 @@ class _Decision:
             if not machine_of(lease.id):
                 self._changes.notes.append(Remark(entry.place, f"the lease keeps its id {lease.id}"))
         elif lease.id != holder or is_elsewhere:
-            self._collides |= is_elsewhere and entry.is_local and lease.class_ == "container"
+            self._collides |= is_elsewhere and entry.is_local and lease.class_ == CONTAINER
             is_router = lease.id == _router_id(str(lease.address))
             advice = f": if that is the router, run `ringipam release {lease.id} {lease.address}` first" * is_router
             raise RequestError(f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}{advice}")
@@ -459,9 +460,9 @@ class _Decision:
         if entry.prefix_len != lease.prefix_len:
             self._changes.notes.append(Remark(entry.place, f"the lease stays {lease.interface}"))
         if _was_restarted(entry, lease):
-            claim = Claim(holder, lease.interface, "container", dict(entry.labels))
+            claim = Claim(holder, lease.interface, CONTAINER, dict(entry.labels))
             self._changes.steps.append(Step(entry.place, "container", claim))
-        elif entry.class_ == STATIC and lease.class_ == "container" and not lease.via:  # it would end sooner (S39)
+        elif entry.class_ == STATIC and lease.class_ == CONTAINER and not lease.via:  # it would end sooner (S39)
             raise RequestError(
                 f"{holder} has {lease.address} as a container, so `reconcile` can release it: run"
                 f" `ringipam claim {shlex.quote(holder)} {lease.interface}` on {lease.host}, and import the file again"

@@ -14,7 +14,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, Range, address_text, parse_address, parse_cidr
 from ringipam.model.attachment import NETWORK
-from ringipam.model.lease import BLOCK, Lease, gateway_id, spare_pool, with_helpers
+from ringipam.model.lease import BLOCK, CONTAINER, Lease, gateway_id, spare_pool, with_helpers
 from ringipam.model.plan import Pool
 
 if TYPE_CHECKING:
@@ -150,7 +150,7 @@ def _warn_of_other_subnets(
 def _warn_of_sharing(spans: Mapping[str, set[Cidr]], elsewhere: Iterable[Lease], warn: Callable[[str], None]) -> None:
     """host-local knows only the files of one network on one host."""
     users = {(f"the network {name}", cidr) for name, cidrs in spans.items() for cidr in cidrs}
-    users |= {(f"the host {one.host}", one.block) for one in elsewhere if one.class_ == "container"}
+    users |= {(f"the host {one.host}", one.block) for one in elsewhere if one.class_ == CONTAINER}
     for name, cidrs in spans.items():
         for cidr in cidrs:
             sharing = {user for user, other in users if other.range.intersect(cidr.range)} - {f"the network {name}"}

@@ -20,7 +20,7 @@ from ringipam.core.waiting import Waiting
 from ringipam.errors import NotReadyError
 from ringipam.features.importing.ground import Gather, Keep, ObstaclesReport, ShowObstacles
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
-from ringipam.model.lease import ENDING, is_device
+from ringipam.model.lease import ENDING, GROUP, is_device
 
 GATHER_MS = 2_000
 CHECK_MS = 5
@@ -72,7 +72,7 @@ class Ground(Part):
         holder = self.register.at(verb.address)
         if lease is None and holder is not None:
             self.effects.reply(request, NotReadyError(f"{holder.address} was released meanwhile: repeat the request"))
-        elif lease is None or lease.class_ == "group":
+        elif lease is None or lease.class_ == GROUP:
             self.effects.reply(request, None)
         else:
             due_ms = self.effects.now + verb.timeout_ms

@@ -41,8 +41,8 @@ from ringipam.features.machines.requests import (
     Unseen,
 )
 from ringipam.model.address import address_text
-from ringipam.model.lease import ENDING, LAST_USE, USED_BY, Lease, lasting_class, machine_id
-from ringipam.model.machine import MACHINE, Machine
+from ringipam.model.lease import ENDING, GROUP, LAST_USE, MACHINE, USED_BY, USER, Lease, lasting_class, machine_id
+from ringipam.model.machine import MACHINES, Machine
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 from ringipam.model.public import NO_LABELS
 
@@ -60,7 +60,7 @@ Named = TypeVar("Named", PutMachine, AddressMachine, AssociateMachine, RemoveMac
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
     notice = Notice(peer.state, stored)
-    dhcp = peer.confirmations.rules.users["machine"] = Dhcp(peer.state, notice)
+    dhcp = peer.confirmations.rules.users[MACHINE] = Dhcp(peer.state, notice)
     return [notice, dhcp, Machines(peer.state, peer.allocator, peer.lasting)]
 
 
@@ -97,7 +97,7 @@ class Machines(Part):
         return machine
 
     def _store(self, name: str, machine: Machine | None) -> None:
-        self.shared.change({f"{MACHINE}{name}": machine.document() if machine else ""})
+        self.shared.change({f"{MACHINES}{name}": machine.document() if machine else ""})
 
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
@@ -215,7 +215,7 @@ class Machines(Part):
         if verb.on:
             machine = self._known(verb.name)
             _check_size(verb.name, replace(machine, floating=tuple({*machine.floating, verb.address})))
-        if verb.on and (lease is None or lasting_class(lease.id) != "user"):
+        if verb.on and (lease is None or lasting_class(lease.id) != USER):
             raise NotFoundError(f"{shown} belongs to no user: `ringipam allocate --user` gives one")
         if not verb.on and not is_marked and verb.address not in self._known(verb.name).floating:
             raise NotFoundError(f"the machine {verb.name} does not use {shown}", already_done=self.knows_documents())
@@ -292,7 +292,7 @@ class Machines(Part):
             lease.at
             for network in verb.networks
             for lease in self.register.held_within(*network.range)
-            if lease.class_ != "group" and lease.last_use < today
+            if lease.class_ != GROUP and lease.last_use < today
         )
         self.effects.reply(request, Unseen(list(islice(self.rng.drawn(list(unseen)), LOOKED_MAX))))
 

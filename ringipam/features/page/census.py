@@ -9,7 +9,7 @@ from ringipam.core.part import Part
 from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.features.page.messages import Census, InNetwork, Use
 from ringipam.model.address import Cidr, Range
-from ringipam.model.lease import BLOCK, EXPOSED, GATEWAY, SETUP, SPARE, Lease
+from ringipam.model.lease import BLOCK, CONTAINER, EXPOSED, GATEWAY, SETUP, SPARE, Lease
 from ringipam.model.networks import Networks
 from ringipam.model.plan import POOLS_MAX
 
@@ -19,9 +19,7 @@ LEASES_PER_MS = 2
 
 def is_container(lease: Lease) -> bool:
     """static/networks.js has the same rule. The id of a host's address in its tunnel begins like that of a gateway."""
-    return (
-        lease.class_ == "container" and not lease.id.startswith((GATEWAY, SPARE)) and lease.id not in (SETUP, EXPOSED)
-    )
+    return lease.class_ == CONTAINER and not lease.id.startswith((GATEWAY, SPARE)) and lease.id not in (SETUP, EXPOSED)
 
 
 def _is_block(lease: Lease) -> bool:

@@ -27,7 +27,7 @@ from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
 from ringipam.kernel.routes import MAIN, Route, Way, forwarding_route, routes, way_to
 from ringipam.kernel.rules import rules_for
 from ringipam.model.address import Cidr, Range, address_text, family_of, parse_address
-from ringipam.model.lease import GATEWAY, SETUP, STATIC, Lease
+from ringipam.model.lease import CONTAINER, GATEWAY, SETUP, STATIC, Lease
 from ringipam.model.networks import Networks
 from ringipam.model.paths import FOREIGN_ADDRESSES
 
@@ -79,7 +79,7 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
             or any(lease.at in part.range for part in routing.unrouted)
         ):
             continue
-        if lease.class_ in ("container", STATIC):
+        if lease.class_ in (CONTAINER, STATIC):
             held.setdefault(lease.host, []).append(lease)
         elif lease.returned_by:
             lent.setdefault(lease.host, []).append(lease.span)

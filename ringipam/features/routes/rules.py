@@ -22,7 +22,7 @@ from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwn
 from ringipam.features.routes.switch import ATTEMPT, SWITCH, TunnelSwitch, state_of, tunnel_of
 from ringipam.features.routes.view import View
 from ringipam.model.address import Cidr, Range, prefixes_of
-from ringipam.model.lease import is_gateway_id
+from ringipam.model.lease import CONTAINER, GROUP, is_gateway_id
 from ringipam.model.networks import DOCUMENTS
 
 FOLLOWED = SWITCH, ATTEMPT, *DOCUMENTS
@@ -149,7 +149,7 @@ class NextHops(Part):
             leased = self.leases.addresses() if excluded else ()
             self._claimed = {address for address in leased if address in self.ranges.excluded}
             earlier = (lease for span in devices for lease in self.holders.leases_within(*span))
-            self._claimed.update(lease.at for lease in earlier if lease.class_ == "container")
+            self._claimed.update(lease.at for lease in earlier if lease.class_ == CONTAINER)
             self._claimed.update(lease.at for span in retired for lease in self.holders.leases_within(*span))
             claimed = (lease for span in self._kept_clear() for lease in self.holders.leases_within(*span))
             self._claimed.update(lease.at for lease in claimed if not is_gateway_id(lease.id))
@@ -173,7 +173,7 @@ class NextHops(Part):
     def _of_groups(self) -> list[Range]:
         """The virtual addresses in the hosts' network. Until a group has the lease, a container may have one."""
         leases = filter(None, map(self.register.at, self.shared.group_at))
-        return self._on_link(to_ranges(sorted(lease.at for lease in leases if lease.class_ == "group")))
+        return self._on_link(to_ranges(sorted(lease.at for lease in leases if lease.class_ == GROUP)))
 
     def _groups_elsewhere(self) -> dict[int, str]:
         """Leased virtual address → the other host that has its group.
@@ -185,7 +185,7 @@ class NextHops(Part):
         others = (one for one in self.members.all() if one.peer != self.me and self.members.reachable(one.peer))
         hosts = {name: one.peer for one in others if one.serving and _forwards(one) for name in one.serving.holds}
         leases = ((self.register.at(at), hosts.get(name)) for at, name in self.shared.group_at.items())
-        return {lease.at: host for lease, host in leases if host and lease and lease.class_ == "group"}
+        return {lease.at: host for lease, host in leases if host and lease and lease.class_ == GROUP}
 
     def _on_link(self, spans: Iterable[Range]) -> list[Range]:
         """Groups and devices in a network of the hosts are not behind the owners of their addresses."""

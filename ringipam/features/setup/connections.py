@@ -30,7 +30,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import parse_address
 from ringipam.model.cni_files import CONF_DIR, CONFLIST, SUFFIXES
 from ringipam.model.config import DNS_ADDRESS, SYSTEM_SOCKET, Config, additions, read_settings
-from ringipam.model.lease import Lease
+from ringipam.model.lease import CONTAINER, Lease
 from ringipam.terminal.programs import find_program
 from ringipam.terminal.unit import program
 
@@ -329,7 +329,7 @@ def _remove_dns_address() -> None:
 
 def disconnections(record: Record, dialogue: Dialogue, leases: Sequence[Lease], kept: list[Path]) -> Iterator[Step]:
     """Yield the steps that undo the connections. `leases` outlast the daemon. Files that stay are added to `kept`."""
-    if record.has_cni and any(lease.via == "cni" and lease.class_ == "container" for lease in leases):
+    if record.has_cni and any(lease.via == "cni" and lease.class_ == CONTAINER for lease in leases):
         dialogue.warn(["the CNI plugin stays, as containers need it to stop: then run `ringipam cni uninstall`"])
     elif record.has_cni:
         yield Step("disconnect CNI: run `ringipam cni uninstall`", partial(_uninstall_cni, dialogue))

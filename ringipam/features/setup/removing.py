@@ -32,7 +32,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
-from ringipam.model.lease import SETUP, Lease, is_tunnel_address, with_helpers
+from ringipam.model.lease import CONTAINER, GROUP, SETUP, Lease, is_tunnel_address, with_helpers
 from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
@@ -111,7 +111,7 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         managed = [parse_cidr(one["range"]) for one in status["ranges"]]
         may_have_leases = status["leases"] > sum(map(_has_no_user, leases))
         # `status` does not count users, machines and devices, which outlive every host but the last.
-        has_last_users = any(lease.class_ != "group" and not _has_no_user(lease) for lease in last_known)
+        has_last_users = any(lease.class_ != GROUP and not _has_no_user(lease) for lease in last_known)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
         if is_member and status["state"] == "fenced" and not options.no_leave:
             raise RequestError(
@@ -187,7 +187,7 @@ def _leave(options: Namespace) -> None:
     waits_for_daemon(partial(Client, SYSTEM_SOCKET))
     with Client(SYSTEM_SOCKET) as daemon:
         leases = with_helpers(daemon.leases())
-        has_containers = any(lease.class_ == "container" and not _has_no_user(lease) for lease in leases)
+        has_containers = any(lease.class_ == CONTAINER and not _has_no_user(lease) for lease in leases)
         first = [] if has_containers else [one for one in leases if one.id == SETUP]  # `leave` refuses, or drops all
         _release(first)
         try:

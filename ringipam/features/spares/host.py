@@ -27,7 +27,17 @@ from ringipam.kernel.links import is_connected
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, processes_of, used_addresses
 from ringipam.model.address import Cidr, Range, address_text
-from ringipam.model.lease import BLOCK, RESERVED, SPARE, STATE, Lease, LeaseFilter, is_configured_spare, spare_pool
+from ringipam.model.lease import (
+    BLOCK,
+    RESERVED,
+    SPARE,
+    SPARE_CLASS,
+    STATE,
+    Lease,
+    LeaseFilter,
+    is_configured_spare,
+    spare_pool,
+)
 from ringipam.model.marks import BY_HAND
 from ringipam.model.times import time_text
 from ringipam.node.clock import next_round_s
@@ -361,7 +371,7 @@ class SpareKeeper:
                 if block:
                     await self._host.node.ask(AllocateBlock(holder, block, None, LEASE_MS, labels, pool))
                 else:
-                    await self._host.node.ask(Allocate(holder, None, LEASE_MS, "spare", labels, pool=pool))
+                    await self._host.node.ask(Allocate(holder, None, LEASE_MS, SPARE_CLASS, labels, pool=pool))
                 self._told = None  # the core has a new place, whose time for the test is running
             except RingIpamError as error:
                 refused[pool] = error.message

@@ -16,7 +16,7 @@ from ringipam.errors import NotReadyError
 from ringipam.features.virtual.groups import PINNED
 from ringipam.features.virtual.voters import Voters
 from ringipam.model.address import address_text
-from ringipam.model.lease import Lease, group_id
+from ringipam.model.lease import GROUP, Lease, group_id
 from ringipam.model.plan import AVAILABLE, GROUP_PREFIX, MAJORITY, Group, Plan
 
 GROWS = "grows/"
@@ -136,7 +136,7 @@ class Modes(GroupPlans):
         for name, group in plan.group.items():
             for address, *_ in group.placed if group != self.shared.plan.group.get(name) else ():
                 lease, owner = self.register.at(address), self.possession.ring.at(address).owner
-                if lease is not None and lease.class_ == "group" and (why := self._obstacle(owner, lease, name, group)):
+                if lease is not None and lease.class_ == GROUP and (why := self._obstacle(owner, lease, name, group)):
                     raise NotReadyError(f"group {name}: {name_of(owner)} owns {lease.address} and {why}")
 
     def _obstacle(self, owner: str, lease: Lease, name: str, group: Group) -> str:

@@ -16,11 +16,12 @@ from ringipam.features.virtual.planned import PlannedGroups
 from ringipam.features.virtual.reports import GroupReports
 from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import FirstVoters, Voters
+from ringipam.model.lease import GROUP
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
     state = peer.state
-    virtual = peer.confirmations.rules.users["group"] = VirtualAddresses(state, is_introduced=was_introduced(stored))
+    virtual = peer.confirmations.rules.users[GROUP] = VirtualAddresses(state, is_introduced=was_introduced(stored))
     voters = Voters(state, stored)
     supporter = Supporter(state, voters)
     groups = Groups(state, voters, supporter, virtual)

@@ -19,7 +19,7 @@ from ringipam.core import keys
 from ringipam.core.durable import Change
 from ringipam.model.config import DATABASE
 from ringipam.model.counts import count_text
-from ringipam.model.lease import Lease, as_claimed
+from ringipam.model.lease import GROUP, Lease, as_claimed
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import IF_ALONE, LOG, MARKER, Directory
@@ -109,7 +109,7 @@ def _salvage(path: Path, found: Inspection, stamp: str) -> Path:
 def _lasting(found: Inspection) -> list[Lease]:
     """The leases that all hosts know, apart from those of groups, which follow from the plan."""
     changes = (change for _, change in sorted(found.stored.register.items()))
-    return [as_claimed(change.lease) for change in changes if change.held and change.lease.class_ != "group"]
+    return [as_claimed(change.lease) for change in changes if change.held and change.lease.class_ != GROUP]
 
 
 # ── repairs ───────────────────────────────────────────────────────────────────────────────────────

@@ -15,7 +15,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import way_to
 from ringipam.model.address import Cidr, parse_subnet
 from ringipam.model.attachment import SAME, SET
-from ringipam.model.lease import NAMED, ROLE, SHARED_GATEWAY, VIA, Lease, gateway_id, network
+from ringipam.model.lease import CONTAINER, NAMED, ROLE, SHARED_GATEWAY, STATIC, VIA, Lease, gateway_id, network
 from ringipam.model.plan import TRIES_PER_REQUEST
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.ranges import AddressRange, Ipam, RangeSet, range_with
@@ -48,7 +48,7 @@ def address_request(
             within.subnet.prefix_len,
             ADD_MS,
             labels={**labels, NAMED: "1"},
-            class_="container",
+            class_=CONTAINER,
             same=same,
             settle_ms=settle_ms,
             is_new=True,
@@ -66,7 +66,7 @@ def address_request(
         container,
         first.subnet,
         ADD_MS + TRIES_PER_REQUEST * settle_ms,
-        "container",
+        CONTAINER,
         labels,
         first.span,
         first.avoid,
@@ -179,4 +179,4 @@ def _gateway_requests(ranges: Iterable[AddressRange]) -> dict[Cidr, Allocate]:
 
 def _gateway_request(one: AddressRange) -> Allocate:
     holder, span = gateway_id(one.subnet), one.span.intersect(one.subnet.issuable)
-    return Allocate(holder, one.subnet, ADD_MS, "static", {VIA: "cni"}, span, same=(VIA,), is_implied=one.is_implied)
+    return Allocate(holder, one.subnet, ADD_MS, STATIC, {VIA: "cni"}, span, same=(VIA,), is_implied=one.is_implied)

@@ -17,7 +17,7 @@ from ringipam.api.leases import ClaimAddress
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.host.upkeep import answer_to
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
-from ringipam.model.lease import TICKET, Lease
+from ringipam.model.lease import CONTAINER, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.server.questions import leases_of, ranges
@@ -100,5 +100,5 @@ def _claim_of(lease: Lease, *, is_by_routes: bool) -> ClaimAddress:
     settle_ms = round(SETTLE_S * 1000) if is_by_routes else 0
     timeout_ms = CLAIM_MS + TRIES_PER_REQUEST * settle_ms
     return ClaimAddress(
-        lease.id, lease.at, lease.prefix_len, timeout_ms, labels=labels, class_="container", settle_ms=settle_ms
+        lease.id, lease.at, lease.prefix_len, timeout_ms, labels=labels, class_=CONTAINER, settle_ms=settle_ms
     )

@@ -19,7 +19,7 @@ from ringipam.core.plan.checks import check_in_no_block
 from ringipam.core.unleased.gateways import may_share
 from ringipam.errors import InUseError, NoSpaceError, OutOfRangeError, RequestError, RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_address, parse_interface
-from ringipam.model.lease import ANONYMOUS, NAMED, ROLE, SHARED_GATEWAY, VIA, Lease
+from ringipam.model.lease import ANONYMOUS, CONTAINER, NAMED, ROLE, SHARED_GATEWAY, STATIC, VIA, Lease
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
@@ -208,7 +208,7 @@ class Driver:
         """Lease just this address for a container, or as an auxiliary one. Returns `ADDRESS/LEN`."""
         labels = _labels(pool, ENDPOINT) | {NAMED: "1"}
         claim = ClaimAddress(
-            ANONYMOUS, address, pool.subnet.prefix_len, timeout_ms, labels=labels, class_="container", is_new=is_new
+            ANONYMOUS, address, pool.subnet.prefix_len, timeout_ms, labels=labels, class_=CONTAINER, is_new=is_new
         )
         try:
             return await self._endpoint(claim)
@@ -234,7 +234,7 @@ class Driver:
     async def _own_gateway(self, pool: DockerPool) -> str:
         """Lease a gateway that only this host uses. It is the same for every request."""
         labels = _labels(pool, GATEWAY)
-        verb = Allocate(pool.gateway_holder, pool.subnet, TIMEOUT_MS, "static", labels, same=(VIA, ROLE))
+        verb = Allocate(pool.gateway_holder, pool.subnet, TIMEOUT_MS, STATIC, labels, same=(VIA, ROLE))
         lease = await self._leased(verb)
         key = (pool.subnet, lease.at)
         self.gateways[key] = trio.current_time()

@@ -29,7 +29,7 @@ import trio
 from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, ClaimAddress, leased_in
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import InUseError, RingIpamError
-from ringipam.model.lease import SHORT_ID_LENGTH, Lease
+from ringipam.model.lease import CONTAINER, SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
 from ringipam.runtimes.engine import CONTAINER_ID, STOPPED, Engine, Identity, State, read_event
 from ringipam.runtimes.leases import RuntimeLeases
@@ -351,7 +351,7 @@ class _Watch:
     async def _end_grace(self, container: str, end_s: float) -> None:
         """Release the leases of a container if it is still stopped. Claimed ones stay until it is removed."""
         leases = await self._leases_of(container)
-        if not any(lease.class_ == "container" for lease in leases) or await self._is_in_use(container, leases):
+        if not any(lease.class_ == CONTAINER for lease in leases) or await self._is_in_use(container, leases):
             return  # if it has leases, a later check finds it again
         state = await self._state(container)
         if state is not None and time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S:
@@ -360,7 +360,7 @@ class _Watch:
         for lease in leases:
             if self._ends_s.get(container) != end_s:
                 return  # meanwhile it was started or removed, or an address was requested for it
-            if state is None or (state.status in STOPPED and lease.class_ == "container"):
+            if state is None or (state.status in STOPPED and lease.class_ == CONTAINER):
                 await self._release(lease, f"is {state.status if state else 'gone'}")
 
     async def _state(self, container: str) -> State | None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from ringipam.core.durable import Change, PutDocument, PutRegistration
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import machine_id
-from ringipam.model.machine import MACHINE
+from ringipam.model.machine import MACHINES
 from sim.checkers.base import Checker
 from sim.faults.fault import crash_for
 from sim.features.feature import TIMEOUT_MS, in_turn
@@ -104,5 +104,5 @@ def _lags(host: Host, mac: str) -> tuple[bool, bool]:
     """Whether a host has stored other hardware in the leases of a machine, and whether in its document."""
     name, stored = machine_with(mac), host.disk.durable
     leases = (one.lease for one in stored.register.values() if one.held and one.lease.id == machine_id(name))
-    versions = stored.documents.get(f"{MACHINE}{name}", ())
+    versions = stored.documents.get(f"{MACHINES}{name}", ())
     return any(lease.mac != mac for lease in leases), any(mac not in version.content for version in versions)

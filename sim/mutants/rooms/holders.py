@@ -164,7 +164,7 @@ MUTANTS = (
         "removed-machines-are-off",
         169,
         "The address of a removed machine rests no longer than others, although its DHCP client goes on.",
-        Edit(AddressTable._note_offer, 'if ended.lease.class_ == "machine" and', "if False and"),
+        Edit(AddressTable._note_offer, "if ended.lease.class_ == MACHINE and", "if False and"),
     ),
 )
 

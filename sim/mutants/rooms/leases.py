@@ -164,7 +164,7 @@ MUTANTS = (
         "claim-leaves-a-container-lease",
         0,
         "An address that its holder claims after an allocation is still released by `reconcile`.",
-        Edit(asked_again, 'if lease.class_ == "container" and', "if False and"),
+        Edit(asked_again, "if lease.class_ == CONTAINER and", "if False and"),
     ),
 )
 

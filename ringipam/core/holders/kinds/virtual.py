@@ -24,7 +24,7 @@ from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
-from ringipam.model.lease import ENDING, MODE, Lease, group_id
+from ringipam.model.lease import ENDING, GROUP, MODE, Lease, group_id
 from ringipam.model.plan import AVAILABLE, MAJORITY, Group
 
 CHANGING = "changing to majority"
@@ -134,7 +134,7 @@ class GroupUse(Part):
         return {
             lease.at: lease
             for lease in self.register.held_within()
-            if lease.class_ == "group"
+            if lease.class_ == GROUP
             and group_id(self.shared.group_at.get(lease.at, "")) != lease.id
             and group_id(self.shared.left_out_at.get(lease.at, "")) != lease.id
             and self.possession.may_end_leases(lease.at)
@@ -158,7 +158,7 @@ class GroupUse(Part):
     def labels(self, lease: Lease) -> dict[str, str]:
         """The changes of labels that the lease of a group needs; an empty value deletes one."""
         group = self.shared.plan.group.get(lease.id.partition(":")[2])
-        if lease.class_ != "group" or group is None:
+        if lease.class_ != GROUP or group is None:
             return {}
         wanted = {ENDING: "", MODE: group.mode or MAJORITY}
         return {key: value for key, value in wanted.items() if lease.labels.get(key, "") != value}

@@ -7,7 +7,7 @@ from msgspec import Struct, field
 from ringipam.features.importing.formats.running import Running
 from ringipam.features.importing.found import Choices, Entry, Found, Subnet, parse_json
 from ringipam.model.address import Cidr, address_text, enclosing, parse_cidr, parse_interface
-from ringipam.model.lease import CONTAINER_ID_LENGTH, EXPOSED, SHORT_ID_LENGTH, STATIC
+from ringipam.model.lease import CONTAINER, CONTAINER_ID_LENGTH, EXPOSED, SHORT_ID_LENGTH, STATIC
 
 OWNED = "`curl http://127.0.0.1:6784/ip`"
 SOURCES = f"the output of {OWNED} (Weave Net) or of `docker network inspect NETWORK`"
@@ -50,7 +50,7 @@ def _read_owned(
     address, prefix_len = parse_interface(text)
     # A list of running containers would not name any other id, so `reconcile` would release the address.
     is_container = len(holder) == CONTAINER_ID_LENGTH
-    entry = Entry(place, address, prefix_len, id=holder, class_="container" if is_container else STATIC, is_local=True)
+    entry = Entry(place, address, prefix_len, id=holder, class_=CONTAINER if is_container else STATIC, is_local=True)
     if running is not None and is_container:
         entry.labels = running.labels(address, choices.network, "", set_)
     if holder == address_text(address):
@@ -120,7 +120,7 @@ def _read_network(place: str, network: _Network, found: Found) -> None:
         for name, text in (one.auxiliary_addresses or {}).items():
             found.add(Entry(place, *parse_interface(f"{text}/{subnet.prefix_len}"), name))
     for holder, endpoint in (network.containers or {}).items():
-        class_ = "container" if len(holder) == CONTAINER_ID_LENGTH else STATIC
+        class_ = CONTAINER if len(holder) == CONTAINER_ID_LENGTH else STATIC
         for address, length in map(parse_interface, filter(None, (endpoint.ipv4, endpoint.ipv6))):
             found.add(
                 Entry(

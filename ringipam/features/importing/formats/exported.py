@@ -13,6 +13,8 @@ from ringipam.model.lease import (
     ACTIVE,
     ALSO_ON,
     BLOCK,
+    CONTAINER,
+    GROUP,
     LASTING,
     MAC_LABEL,
     ROLE,
@@ -58,20 +60,20 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
             block = f"{cells['address']}/{cells['prefixlen']}"
             raise RequestError(f"services use the spare block {block}: claim each address in use on {cells['host']}")
         raise RequestError(f"a service uses the spare address {cells['address']}: claim it on {cells['host']}")
-    if class_ == "group" or spare_pool(holder):
+    if class_ == GROUP or spare_pool(holder):
         found.note(place, f"{holder} gets its address from the address plan")
         return
     if holder == TUNNEL:
         found.note(place, f"{cells['host'] or 'each host'} leases the address of its tunnel by itself")
         return
-    if not holder or class_ not in (*LASTING, STATIC, BLOCK, "container"):
+    if not holder or class_ not in (*LASTING, STATIC, BLOCK, CONTAINER):
         raise RequestError(f"not the id and class of a lease: {holder[:80]!r}, {class_[:80]!r}")
     if TICKET in labels or ALSO_ON in labels:
         raise RequestError(f"{cells['address']} is unique by routes: only its container can ask for it")
     address = parse_address(cells["address"])
     _, prefix_len = parse_interface(f"{address_text(address)}/{parse_mask(cells['prefixlen'])}")
     mac = check_mac(labels[MAC_LABEL]) if machine_of(holder) and labels.get(MAC_LABEL) else ""
-    is_bound = class_ in (BLOCK, "container") or (VIA in labels and labels.get(ROLE) != SHARED_GATEWAY)
+    is_bound = class_ in (BLOCK, CONTAINER) or (VIA in labels and labels.get(ROLE) != SHARED_GATEWAY)
     host = cells["host"] if is_bound else ""
     claimed_on = cells["host"] if class_ == STATIC and VIA not in labels else ""
     class_ = STATIC if class_ in LASTING else class_  # the id tells that

@@ -18,7 +18,7 @@ from ringipam.features.importing.formats.running import Running
 from ringipam.features.importing.found import Entry, Found
 from ringipam.model.address import address_text, enclosing, family_of, parse_address
 from ringipam.model.attachment import INTERFACE
-from ringipam.model.lease import Lease
+from ringipam.model.lease import CONTAINER, Lease
 from ringipam.model.text import read_text
 
 LOCK, LAST = "lock", "last_reserved_ip"
@@ -76,7 +76,7 @@ def _read_address(path: Path, sets: dict[int, int], running: Running, found: Fou
     set_ = min(same, key=lambda number: sets[number] ^ address, default=0)
     labels = running.labels(address, path.parent.name, interface.strip(), set_)
     length = seen.prefix_len if seen else None
-    found.add(Entry(str(path), address, length, id=container, class_="container", labels=labels, is_local=True))
+    found.add(Entry(str(path), address, length, id=container, class_=CONTAINER, labels=labels, is_local=True))
 
 
 def write(
