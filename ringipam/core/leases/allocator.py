@@ -16,6 +16,8 @@ lasting lease is not answered before other hosts have confirmed it (lasting/answ
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec import Struct
 
 from ringipam.api.cluster import Prime
@@ -49,9 +51,9 @@ class _Pending(Struct):
     """A request without an answer."""
 
     verb: Request
-    items: tuple[Item, ...]
+    items: Sequence[Item]
     due_ms: int
-    claimed: tuple[int, ...] = ()
+    claimed: Sequence[int] = ()
     """The addresses that some items claim. The other items must not get them."""
 
 
@@ -94,11 +96,13 @@ class Allocator(Part):
             pending = _Pending(verb, (self._finder.begin(verb, verb.timeout_ms),), due_ms)
         else:
             singles = verb.requests if isinstance(verb, AllocateAll) else ()
-            if any(lasting_class(one.id) for one in singles):
-                raise RequestError("a user or machine gets one address per request: send one request per subnet")
-            claimed = tuple(one.address for one in singles if isinstance(one, ClaimAddress))
-            items = tuple(self._finder.begin(one, verb.timeout_ms) for one in singles)
-            pending = _Pending(verb, items, due_ms, claimed)
+            claimed = []
+            for one in singles:
+                if lasting_class(one.id):
+                    raise RequestError("a user or machine gets one address per request: send one request per subnet")
+                if isinstance(one, ClaimAddress):
+                    claimed.append(one.address)
+            pending = _Pending(verb, [self._finder.begin(one, verb.timeout_ms) for one in singles], due_ms, claimed)
         if not self._attempt(request, pending):
             self.requests.add(request, pending, verb.timeout_ms)
         if not self.possession.cluster:
