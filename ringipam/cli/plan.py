@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import tomllib
 from argparse import Namespace
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from io import TextIOWrapper
@@ -15,7 +15,7 @@ from ringipam.cli.names import patterns_of_pools, planned_networks, tenants_of_p
 from ringipam.errors import RequestError
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.counts import count_text
-from ringipam.model.lease import with_helpers
+from ringipam.model.lease import Lease, with_helpers
 from ringipam.model.networks import Networks
 from ringipam.model.text import place_in_toml, read_argument
 from ringipam.model.times import age_text
@@ -40,7 +40,6 @@ from ringipam.terminal.output import (
 )
 
 if TYPE_CHECKING:
-    from ringipam import Client
     from ringipam.results import ChangeDict, GroupDict, PlanDict
 
 HOURS_SHOWN_MAX = 24 * 365
@@ -80,20 +79,25 @@ def _apply(options: Namespace) -> None:
             print(line)
         for note in planned["notes"]:
             print(f"note: {note}")
-    for warning in surprises(current["plan"], planned["changes"], daemon):
+    leases = cache(lambda: with_helpers(daemon.leases(cluster=True)))
+    changes = planned["changes"]
+    groups = daemon.groups()["groups"] if changes and hasattr(daemon, "groups") else []  # a feature adds that method
+    warnings = list(surprises(current["plan"], changes, leases))
+    losses = [*_losses(changes, groups), *_used_pools(changes, leases), *_kept(changes)]
+    for warning in (*warnings, *(losses if options.dry_run else ())):
         warn(f"warning: {warning}")
-    if planned["changes"] and not options.dry_run:
-        changes = planned["changes"]
-        groups = daemon.groups()["groups"] if hasattr(daemon, "groups") else []  # a feature adds that method
-        _confirm(options, [*_losses(changes, groups), *_used_pools(changes, daemon), *_kept(changes)])
+    if changes and not options.dry_run:
+        _confirm(options, losses)
         planned = daemon.apply(plan, based_on=seen)
     if planned.get("unheard") and not (options.dry_run or options.merge):
         daemon.apply(plan)  # without `based_on`, the whole file wins against the plan of a silent host (S40)
         warn(f"the whole plan was written again: it replaces earlier changes on {', '.join(planned['unheard'])}")
-    for warning in warnings_of_holders(planned["changes"], daemon):
+    of_holders = list(warnings_of_holders(planned["changes"], daemon))
+    for warning in of_holders:
         warn(f"warning: {warning}")
     if options.json:
-        print_change(options, planned, bool(planned["changes"]) and not options.dry_run)
+        shown = {**planned, "warnings": [*warnings, *losses, *of_holders]}
+        print_change(options, shown, bool(planned["changes"]) and not options.dry_run)
     elif not planned["changes"]:
         print("no changes")
 
@@ -133,9 +137,8 @@ def _losses(changes: list[ChangeDict], groups: list[GroupDict]) -> list[str]:
     return lost
 
 
-def _used_pools(changes: list[ChangeDict], daemon: Client) -> Iterator[str]:
+def _used_pools(changes: list[ChangeDict], leases: Callable[[], list[Lease]]) -> Iterator[str]:
     """The pools whose leases are left without a pool or without DHCP by these changes."""
-    leases = cache(lambda: with_helpers(daemon.leases(cluster=True)))
     pools = (change["after"] or {} for change in changes if change["name"].startswith("pool/"))
     served = [parse_cidr(pool["cidr"]).range for pool in pools if "dhcp" in pool.get("announce", ())]
     for change in changes:

@@ -2,28 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from functools import cache
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.counts import count_text
-from ringipam.model.lease import Lease, with_helpers
+from ringipam.model.lease import Lease
 
 if TYPE_CHECKING:
-    from ringipam import Client
     from ringipam.results import ChangeDict
 
 Tables = dict[str, dict[str, Any]]
 """A plan as `export` shows it: the entries by kind and name."""
 
 
-def surprises(before: Tables, changes: list[ChangeDict], daemon: Client) -> Iterator[str]:
+def surprises(before: Tables, changes: list[ChangeDict], leases: Callable[[], list[Lease]]) -> Iterator[str]:
     after = _changed(before, changes)
     if any(before.values()) and not any(after.values()):
         removed = ", ".join(count_text(len(named), f"[{kind}] table") for kind, named in before.items() if named)
         yield f"the new plan is empty, so it removes the whole plan ({removed}): `apply --merge` removes nothing"
-    yield from _moved_pools(before, after, daemon)
+    yield from _moved_pools(before, after, leases)
 
 
 def _changed(before: Tables, changes: list[ChangeDict]) -> Tables:
@@ -37,9 +35,8 @@ def _changed(before: Tables, changes: list[ChangeDict]) -> Tables:
     return after
 
 
-def _moved_pools(before: Tables, after: Tables, daemon: Client) -> Iterator[str]:
+def _moved_pools(before: Tables, after: Tables, leases: Callable[[], list[Lease]]) -> Iterator[str]:
     """The pools whose leases get another tenant. Addresses are compared, as a pool can get a new name or CIDR too."""
-    leases = cache(lambda: with_helpers(daemon.leases(cluster=True)))
     earlier = list(_pools(before))
     for name, span, tenant in _pools(after):
         counts: dict[str, int] = {}

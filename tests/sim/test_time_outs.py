@@ -8,6 +8,7 @@ from support.worlds import world_of
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
+from ringipam.core.unleased.addresses import UnleasedAddresses
 from ringipam.errors import RequestTimeoutError
 from sim.actors.strangers import NETWORK, SEARCH_MS
 from sim.checkers import Violation
@@ -93,3 +94,16 @@ def test_a_search_does_not_excuse_a_time_out_that_it_does_not_explain() -> None:
     with pytest.raises(Violation, match=r"NoSpaceIsTrue.*within 2 s"):
         ten_at_once(world, 2_000)
     assert searcher.searches
+
+
+def test_a_search_that_never_ends_excuses_no_long_time_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    world, heard = nearly_full(searches=True), UnleasedAddresses.heard
+
+    def deaf(self, near, bridged, answers, *more, **named):
+        return heard(self, near, bridged, {}, *more, **named)
+
+    monkeypatch.setattr(UnleasedAddresses, "heard", deaf)
+    leased(answer(world, "h1", Allocate("c0", None, 5_000)))  # this address was searched for in advance
+
+    with pytest.raises(Violation, match=r"NoSpaceIsTrue.*still checks"):
+        answer(world, "h1", Allocate("c1", None, 5_000))

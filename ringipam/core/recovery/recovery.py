@@ -333,7 +333,7 @@ class Recovery(Part):
             return
         self._after_reboot.note(peer, commit, leases if has_rebooted else (), is_partial=is_partial)
         copied = self._rules.from_replicas(leases)
-        # What an older replica has besides has ended. But a commit that an old disk may have written proves nothing.
+        # A lease that only an older replica has was released. But the commit numbers of an old disk prove nothing.
         is_proof = not (is_partial or has_rebooted or self._rules.was_old(peer))
         self._note_search(peer, answered, commit if is_proof else 0, () if is_partial else leases)
         if has_rebooted:

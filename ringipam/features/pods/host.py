@@ -94,8 +94,8 @@ def _explained(error: RingIpamError, chosen: Chosen) -> str:
         return f"{name} waits for its kept {kept}, which rests for 30 s after the removal of a host: try again"
     if isinstance(error, NoSpaceError):
         reason = f"this host finds no room for its gateway, or for another address of the pod: {reason}"
-    elif isinstance(holder, dict) and chosen.advice:
-        reason += f". {chosen.advice}"
+    elif isinstance(holder, dict) and chosen.advice:  # CNI cuts a long message, and would cut a further command
+        return f"{name} waits for its kept {kept}: {reason}. {chosen.advice}"
     elif isinstance(holder, dict) and SANDBOX_ID.fullmatch(str(holder["id"])):
         reason += f". If that is gone, run `ringipam release {holder['id']}` on {holder['host']}"
     return f"{name} waits for its kept {kept}: {reason}. `ringipam kept forget {name}` gives it another address"

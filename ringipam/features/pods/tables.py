@@ -17,7 +17,7 @@ from ringipam.model.text import probably_meant, typed
 KEEP, NAMESPACES = "keep", "namespaces"
 ENTRIES_MAX = 100
 POOLS_MAX = 16
-"""An ADD can wait 3 s at each full pool, and has a minute."""
+"""An ADD tries one pool after the other, and has a minute."""
 UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 KEEP_S_MAX = 365 * 86_400
 WORD = "[A-Za-z0-9_.*?-]+"
@@ -111,11 +111,16 @@ def _without_further_pools(entry: Namespaces, plan: Plan) -> Namespaces:
 
 
 def _with_further_pools(short: Namespaces, whole: Namespaces, contents: Mapping[str, str]) -> Namespaces:
-    """Further pools count while they exist and their first pool is named. An `apply` of release 0.4 can end both."""
+    """Further pools count while they exist and their first pool is named. An `apply` of release 0.4 can end both.
+
+    The order of the families is part of a kept address, so it is always the order that hosts of 0.4 see.
+    """
     documents = (POOL_PREFIX + name for name in whole.pools)
     plan = read_documents({name: contents[name] for name in documents if name in contents})
-    pools = [name for name, first in first_pools(whole.pools, plan).items() if first in short.pools]
-    return replace(short, pools=tuple(dict.fromkeys((*pools, *short.pools))))
+    firsts = first_pools(whole.pools, plan)
+    is_current = short.pools == tuple(dict.fromkeys(firsts.values()))
+    further = (name for name, first in firsts.items() if first in short.pools)
+    return replace(short, pools=tuple(dict.fromkeys((*(() if is_current else short.pools), *further))))
 
 
 OF_PODS = {

@@ -59,7 +59,7 @@ SOME_HOST = "another host"
 """Stands for the names of hosts whose leases are missing from a list, or old."""
 TOLD = {
     "in_use": "the address is in use: choose another one",
-    "no_space": "nothing is free there on the hosts that can be reached: see `ringipam usage`",
+    "no_space": "the pool is full or draining, or its free addresses are out of reach: see `ringipam usage`",
     "not_found": "there is no such lease, or no single host of that name",
     "out_of_range": "this host does not issue that address or subnet: try another --pool, or ask the operator",
     "timeout": "there was no answer in time, and no lease was made: try again",

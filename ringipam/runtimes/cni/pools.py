@@ -16,6 +16,7 @@ import trio
 from ringipam.api.leases import Allocate, ClaimAddress, LeaseList, Leases
 from ringipam.errors import NoSpaceError, OutOfRangeError, RequestTimeoutError, RingIpamError
 from ringipam.model.address import Cidr
+from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease, is_gateway_id, pod_of
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.issuer import UNDO_S, Issuer
@@ -58,6 +59,8 @@ class PoolIssuer:
             try:
                 return await self.issuer.issue([(pool,)], [self.request(index, (pool,))])
             except (NoSpaceError, RequestTimeoutError, OutOfRangeError) as error:  # the last: it is closed to this host
+                if isinstance(error, RequestTimeoutError) and "holders" not in error.details:
+                    raise  # it has not waited for the pool's owners, so the pool may have room
                 refusals[pool.subnet] = error
         full = {subnet: error for subnet, error in refusals.items() if not isinstance(error, OutOfRangeError)}
         if not full:
@@ -86,7 +89,7 @@ def contents_text(subnet: Cidr, leases: Sequence[Lease]) -> str:
     pods, gateways = sum(bool(pod_of(one)) for one in leases), sum(is_gateway_id(one.id) for one in leases)
     rest = subnet.issuable.size - len(leases)
     counts = {"pod": pods, "node gateway": gateways, "other lease": len(leases) - pods - gateways}
-    parts = [f"{count} {what}{'s' * (count > 1)}" for what, count in counts.items() if count]
+    parts = [count_text(count, what) for what, count in counts.items() if count]
     if rest > 0:
-        parts.append(f"{rest} kept, excluded, out of reach or needed as this node's gateway")
+        parts.append(f"{count_text(rest, 'address')} kept, excluded, out of reach or needed as this node's gateway")
     return ", ".join(parts)

@@ -4,7 +4,7 @@ This is checked only without faults, as otherwise the host with the space may be
 
 A time-out counts as such an error if the request had time enough. The time in which its host searches the network for
 devices does not count: each granted address needs a search (safety.md S37), and each search waits for the one before.
-So requests that queue for the last addresses can take any time, and the manual promises them only an answer.
+The manual says that a time-out of a second or two can be too short then. A longer time-out is never excused.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ SETTLED_MS = 15_000
 """The time after the last fault until all links are back and all members count as alive."""
 ENOUGH_MS = 1_000
 """The time in which a request must get a free address of another host, apart from searches for devices."""
+EXCUSED_MS_MAX = 2_000
 
 
 class _Wanted(NamedTuple):
@@ -111,7 +112,7 @@ class NoSpaceIsTrue(Checker):
             return
         searched_ms = self._searched_ms(request.host) - found[0].searched_ms
         was_short = searched_ms > 0 and self.world.loop.now - request.asked_ms - searched_ms < ENOUGH_MS
-        if isinstance(request.answer, RequestTimeoutError) and was_short:
+        if isinstance(request.answer, RequestTimeoutError) and was_short and found[0].verb.timeout_ms <= EXCUSED_MS_MAX:
             return
         if isinstance(request.answer, NoSpaceError | RequestTimeoutError) and all(one.free for one in found):
             free = sorted({name for one in found for name in one.free})

@@ -10,6 +10,7 @@ from support.worlds import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import ClaimAddress, Release
+from ringipam.errors import RingIpamError
 from sim.world.cluster import World
 
 
@@ -56,3 +57,19 @@ def test_an_outdated_replica_adds_nothing_to_a_newer_one_that_also_came_late(res
     assert leases_on(world, "h2") == {"next"}
     assert not any(host.disk.durable.conflicts for host in world.hosts.values())
     assert isinstance(answer(world, "h2", RemovePeers(tuple(world.lost_peers), 10_000, off=True)), dict)
+
+
+def test_an_outdated_replica_that_comes_first_leaves_a_conflict_and_no_free_address_in_use() -> None:
+    """This is the known fault of docs/simulator.md. The host cannot know that a newer replica will follow."""
+    world = lost_without_replicas_in_reach()
+    world.network.mend_all()
+    world.network.cut_between(["h4"], ["h1", "h2", "h3"])
+    assert world.run_until(lambda: leases_on(world, "h2") == {"gone", "ended"}, 60_000)
+
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    [used] = (lease.at for lease in world.hosts["h2"].peer.leases.values() if lease.id == "ended")
+    assert any(host.disk.durable.conflicts for host in world.hosts.values())
+    for host in world.hosts:
+        assert isinstance(answer(world, host, ClaimAddress("third", used, 27, 5_000)), RingIpamError)

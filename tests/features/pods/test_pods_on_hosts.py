@@ -313,7 +313,7 @@ def test_pools_are_tried_in_order_and_the_error_says_what_fills_them(tmp_path: P
         refusal = one.refusal("late", "db/late")
         assert refusal.code == 11
         assert refusal.msg.startswith("no room in the pool a (")
-        rest = "1 kept, excluded, out of reach or needed as this node's gateway"
+        rest = "1 address kept, excluded, out of reach or needed as this node's gateway"
         counted = f"a (4 pods, 1 node gateway, {rest}) or b (1 pod, 1 node gateway)"
         until("the pools are listed in time", lambda: counted in one.refusal("late", "db/late").msg, 60)
         assert not [lease for lease in one.machine.leases() if lease["id"] == "late"]

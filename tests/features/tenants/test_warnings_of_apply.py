@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 import tomli_w
 
@@ -90,3 +92,13 @@ def test_an_empty_file_removes_the_whole_plan_with_a_warning(cluster, apply):
 
 def test_a_plan_that_replaces_all_entries_is_not_called_empty(apply):
     assert apply({"pool": {"d": POOLS["a"]}}) == []
+
+
+def test_a_dry_run_names_the_leases_that_lose_their_pool_also_in_its_json(cluster, apply, tmp_path, capsys):
+    cluster["host1"].allocate("acme/web", pool="a")
+
+    warnings = apply({}, "--dry-run")
+    assert main(["apply", str(tmp_path / "plan.toml"), "--dry-run", "--json"]) == 0
+
+    assert warnings[1].startswith("the pool a loses 1 lease")
+    assert json.loads(capsys.readouterr().out)["warnings"] == warnings

@@ -9,7 +9,7 @@ from pod_worlds import apply, keeping, start, stop
 from support.worlds import answer
 
 from ringipam.api.host import NAMED_GATEWAY, LookAround
-from ringipam.api.leases import Allocate, Leased
+from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.lease import ROLE, SHARED_GATEWAY, VIA, Lease, gateway_id
@@ -118,3 +118,14 @@ def test_a_gateway_that_is_older_than_the_pool_stays_while_its_own_subnet_has_a_
     stop(world, "h1", "outside")
 
     assert not stays(world, lease, 35)
+
+
+def test_a_host_gets_another_gateway_if_a_pod_elsewhere_has_its_former_one() -> None:
+    world = pair(PLAN)
+    former = gateway(world)
+    assert not stays(world, former, 35)
+    world.run_for(31_000)  # the address rests
+    taken = answer(world, "h2", ClaimAddress("pod", former.at, 28, 5_000))
+
+    assert isinstance(taken, Leased)
+    assert gateway(world).at != former.at

@@ -134,7 +134,7 @@ def test_further_pools_are_shown_and_changed_as_part_of_their_table() -> None:
     [
         (["a", "a6"], "", ["a", "a6", "b", "b6"]),
         (["a"], "", ["a", "b"]),
-        (["b", "a6"], "", ["a6", "b6", "b"]),
+        (["b", "a6"], "", ["b", "a6", "b6"]),
         (["a", "a6"], "pool/b", ["a", "a6", "b6"]),
     ],
 )
