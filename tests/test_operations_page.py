@@ -90,9 +90,9 @@ def test_warnings_are_found_wherever_they_begin() -> None:
         "cannot reach {}: {}",  # a warning of the core, logged and shown in `status`
         "{} stays in doubt, as {} still uses it",  # assigned to a variable first
         "the disk works again",  # a call of a logger
-        "{} is gone and still owns addresses. Once its machine is off for good, or is a member again and uses no"
-        " address that `ringipam list` there does not"
-        " show: `ringipam remove-peer {} --off` again",  # shown only in `status`
+        "{} is gone and still owns addresses. Check that its machine is off for good. If the machine is a member"
+        " again, check instead that `ringipam list` there shows every address in use there. Then run"
+        " `ringipam remove-peer {} --off` again",  # shown only in `status`
         "{} expires at {}Z: replace the file, no restart is needed",  # returned by a function
         "it was leaving the ring, which it does not remember: its disk was rolled back",  # of a fence
     ):

@@ -28,7 +28,7 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
         more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
         print(
             f"these claims end, unless their host gets them back as a new peer: {named}{more}. If a holder goes on"
-            " to use one, let the address plan exclude it before the removal, and claim it again afterwards"
+            " using its address, exclude the address in the address plan before the removal. Claim it again afterwards"
             + (". Exclude nothing in a block" if any(lease.class_ == BLOCK for lease in ending) else ""),
             file=sys.stderr,
         )
@@ -42,9 +42,9 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
     if ended := [lease for lease in claimed if (lease.id, lease.host, lease.span) not in stay]:
         state = "may have ended (`ringipam list --cluster` has failed)" if listed is None else "have ended"
         print(
-            f"claims {state}. Repeat those of holders that go on, on a host of their pool where nothing else has"
-            " that id. Ask for blocks at once, on this host if it may use their pool. If an address is in use,"
-            " give one of its two holders another:",
+            f"claims {state}. If a holder keeps running, repeat its claim on a host of its pool where nothing else has"
+            " its id. Ask for blocks at once, on this host if it may use their pool. If an address is in use already,"
+            " give one of its two holders another address:",
             file=sys.stderr,
         )
     for command in _commands(ended):

@@ -178,7 +178,10 @@ def _remove(options: Namespace) -> None:
     if options.peers[1:]:
         question += f" Also {LOST_TOGETHER}."
     if options.force:
-        question += " If not, or if a host that does not answer got space from there, addresses will be used twice."
+        question += (
+            " Addresses will be used twice if a removed host is not off for good, or if it has given addresses to a"
+            " host that does not answer."
+        )
     confirm(options, f"{question} Continue")
     members = {f"{one['name']}.{one['uid']}" for one in daemon.peers()["peers"] if one["state"] not in GONE}
     done = daemon.remove_peers(*options.peers, off=off, force=options.force, timeout=timeout)
@@ -229,8 +232,8 @@ def _rejoin(options: Namespace) -> None:
         return
     confirm(options, f"give up {plan['from']} for good")
     done = daemon.rejoin(drop_leases=options.drop_leases)
-    following = f"; next, here, once {done['once']}: {done['next']}" if done["next"] else ""
-    print_change(options, done, True, f"now {done['to']}{following}")
+    steps = [f"check that {done['once']}", f"then free the old ranges, on this host: {done['next']}"]
+    print_change(options, done, True, f"this host is now {done['to']}", *(steps if done["next"] else ()))
 
 
 def _show_rejoin_plan(plan: RejoinDict) -> None:
@@ -240,7 +243,7 @@ def _show_rejoin_plan(plan: RejoinDict) -> None:
         rows = [(lease["id"], lease["address"], lease["since"]) for lease in plan["leases"]]
         print_table(("ID", "ADDRESS", "SINCE"), rows)
     if plan["once"] and not plan["next"]:
-        print(f"other hosts issue its former addresses: make sure that {plan['once']}")
+        print(f"other hosts issue the former addresses of this host. Check that {plan['once']}")
 
 
 def _add_range(options: Namespace) -> None:

@@ -50,8 +50,9 @@ NEXT_STEP = {
     "left": "stop this daemon, unless the host should rejoin",
     "electing": "start the hosts that are missing; if a name or an option is wrong, correct it and restart the daemon",
     "refusing": "do what the reason says; the leases of this host are kept",
-    "fenced": "see `ringipam conflicts`, then `ringipam rejoin` makes it a new peer; if this host runs from a copy of"
-    " another's data, stop the daemon instead, move the data directory away, and start with --init observer and a PEER",
+    "fenced": "if this host runs from a copy of another host's data, stop the daemon, move the data directory away, and"
+    " start with --init observer and a PEER. Otherwise see `ringipam conflicts`, then run `ringipam rejoin` to"
+    " make this host a new peer",
 }
 
 
@@ -88,8 +89,8 @@ def _resolve(options: Namespace) -> None:
         options.wrong_usage(error.message)
         raise
     span = options.first if options.last is None else f"{options.first} to {options.last}"
-    owner = "make this host the owner of its leases in" if options.take else "leave to their owner"
-    question = f"{owner} {span}: no container elsewhere uses them"
+    action = f"make this host the owner of its leases in {span}" if options.take else f"leave {span} to the owner"
+    question = f"{action}, and declare that no container elsewhere uses these addresses"
     is_one = end - start == 1 and not options.take
     if not options.yes and is_one and (user := _other_user(client(options).conflicts(), address_text(start))):
         question = f"let others have {span}, although {user} answers for it"
@@ -98,7 +99,7 @@ def _resolve(options: Namespace) -> None:
     addresses = " to ".join(dict.fromkeys(done["resolved"]))
     text = f"no longer in doubt: {addresses}"
     if waits_for := " and ".join(done.get("waits_for", ())):
-        text = f"{addresses} stays in doubt until {waits_for} was heard again: see `ringipam conflicts`"
+        text = f"{addresses} stays in doubt until this host hears from {waits_for} again: see `ringipam conflicts`"
     print_change(options, done, True, text)
 
 

@@ -222,24 +222,25 @@ class Views(Part):
         ]
         if former:
             # One command for all, as a removal waits for every member that it does not name.
-            peers = " ".join(former)
+            peers, hosts = " ".join(former), dict.fromkeys(map(name_of, former))
             came_back = ", ".join(f"{peer} came back as {after}" for peer, after in former.items())
             found.append(
-                f"{came_back} and may have lost leases. Once nothing there uses an address that `ringipam list` there"
-                " does not show under its id (stop that, or claim it right afterwards if no other id has it), free the"
-                f" old ranges: `ringipam remove-peer {peers} --off`. If an old peer is another machine with the same"
-                " name, switch it off first"
+                f"{came_back} and may have lost leases. Check that `ringipam list` on {' and on '.join(hosts)} shows"
+                " every address in use there, with the right holder. Stop any holder that is missing, or claim its"
+                " address right after the removal if no other holder has it. Switch off any other machine called"
+                f" {' or '.join(hosts)}. Then free the old ranges: `ringipam remove-peer {peers} --off`"
             )
         found += [
-            f"{peer} is gone and still owns addresses. Once its machine is off for good, or is a member again and"
-            f" uses no address that `ringipam list` there does not show: `ringipam remove-peer {peer} --off` again"
+            f"{peer} is gone and still owns addresses. Check that its machine is off for good. If the machine is a"
+            " member again, check instead that `ringipam list` there shows every address in use there. Then run"
+            f" `ringipam remove-peer {peer} --off` again"
             for peer in self.possession.ring.owners()
             if members.gone(peer)
         ]
         if names := ", ".join(dict.fromkeys(name_of(peer) for peer in members.not_upgraded if peer not in former)):
             found.append(
-                f"{names} has not been heard since this host was upgraded: upgrade it too. Until then nobody can be"
-                " removed, on the upgraded hosts or on the others"
+                f"this host has not heard from {names} since its own upgrade: upgrade {names} too. Until then, no host"
+                " can remove a peer, whether that host is upgraded or not"
             )
         if self.ranges.not_added:
             found.append(
@@ -263,11 +264,14 @@ class Views(Part):
                 found.append(f"{coordinator} is adding a range: removals and other new ranges wait until that is done")
             elif coordinator != self.me:
                 names = ", ".join(map(name_of, pledge.targets))
-                found.append(f"bound to the removal of {names} by {coordinator}: if that host is dead, remove it too")
+                found.append(
+                    f"{coordinator} is removing {names}, and this host waits for the result. If {coordinator} is off"
+                    " for good, remove it too"
+                )
         found += [
-            f"{name_of(coordinator)} may have removed {name_of(target)}, which has run since: start"
-            f" {name_of(coordinator)} only where it reaches this host. If you remove it instead, never start it with"
-            " its data again"
+            f"{name_of(coordinator)} may have removed {name_of(target)}, but {name_of(target)} has run since. Start"
+            f" {name_of(coordinator)} only where it can reach this host. If you remove {name_of(coordinator)} instead,"
+            " never start it with its data again"
             for coordinator in members.awaited
             for target in members.released_from(coordinator)
             if not (members.gone(coordinator) or members.gone(target) or members.reachable(coordinator))
@@ -414,8 +418,8 @@ class Views(Part):
     def _stranger(self, address: int) -> ConflictReport:
         since = self.effects.date(self.unleased.taken[address].since_ms)
         advice = (
-            "addresses that something uses without a lease are issued to nobody. If an answer is wrong, run"
-            " `ringipam conflicts resolve ADDRESS`"
+            "something uses these addresses without a lease, so they are issued to nobody. If nothing uses an address"
+            " after all, run `ringipam conflicts resolve ADDRESS`"
         )
         return ConflictReport.of(Range(address, address + 1), [], since, advice, used_by=self.holders.stranger(address))
 
@@ -423,19 +427,21 @@ class Views(Part):
         waits_for = self._resolutions.waits_for(conflict.start, conflict.end)
         removed = next((peer for peer in conflict.peers if peer in self.members.still_running), "")
         remove = f"run `ringipam remove-peer {removed} --off` again" if removed else "remove it"
-        is_gone = "is off for good or has rejoined" if removed else "is off for good"
+        is_gone = f"{name_of(removed)} is off for good or has rejoined" if removed else "a missing host is off for good"
         if waits_for:
             return (
-                f"resolved by hand; it is issued again once {' and '.join(waits_for)} was heard and did not object. If"
-                f" that host {is_gone}, {remove}"
+                f"resolved by hand, but this host still has to hear from {' and '.join(waits_for)}. The addresses are"
+                f" issued again if no host objects. If {is_gone}, {remove}"
             )
         if rivals := self.holders.without_lease(conflict.start, conflict.end):  # nothing else names them
             further = ", ".join(f"{_holder_of(one)} ({_addresses_of(one)})" for one in rivals[1:])
             machines = ", ".join(one.id for one in rivals if one.class_ == MACHINE)
+            first_step, last_step = self._advice_for(rivals[0])
             sentences = (
-                self._advice_for(rivals[0]),
-                further and f"Before that, run `ringipam conflicts` again for what to do about {further}",
-                machines and f"Before you resolve it, restart {machines}: an address from DHCP outlasts its lease",
+                first_step,
+                machines and f"Restart {machines}: an address from DHCP outlasts its lease",
+                further and f"Run `ringipam conflicts` again for what to do about {further}",
+                last_step,
             )
             return ". ".join(filter(None, sentences))
         if removed:
@@ -445,33 +451,39 @@ class Views(Part):
             )
         if again := next(filter(self.shared.has_run_again, conflict.peers), ""):
             return (
-                f"{again} has run again from another data directory, and may have given it to something else here. Stop"
-                f" whatever `ringipam list` does not show under its id, then run `ringipam remove-peer {again} --off`"
+                f"{again} has run again from another data directory, and may have given these addresses to other"
+                " holders here. Check that `ringipam list` shows every address in use here, with the right holder."
+                f" Stop any holder that is missing. Then run `ringipam remove-peer {again} --off`"
             )
         held = self.holders.held(conflict.start, conflict.end)
         others = (f". To end the lease of {one.id}, {step}" for one in held if (step := instead_of_release(one)))
+        instead = "".join(islice(others, 2))
         return (
-            f"shown by {conflict.source}; nothing is issued there. If two containers or networks use an address, remove"
-            " one of them. Release its lease, but never that of a container of Docker's driver. Then `ringipam"
-            " conflicts resolve` the address: first with --take on the host that keeps it, then on the others"
-        ) + "".join(islice(others, 2))
+            f"reported by {conflict.source}. These addresses are not issued. If two containers or networks use one"
+            " address, remove one of them and release its lease. Never release the lease of a container of Docker's"
+            f" driver{instead}. Then run `ringipam conflicts resolve ADDRESS --take` on the host that keeps the"
+            " address. Afterwards run the command without --take on the other hosts"
+        )
 
-    def _advice_for(self, rival: Lease) -> str:
+    def _advice_for(self, rival: Lease) -> tuple[str, str]:
+        """Return how to free the address of a holder without a lease, and how to end the conflict afterwards."""
         other, release = self.leases.at(rival.at), f"`ringipam release {quote(rival.id)} {rival.address}`"
         if rival.class_ in LASTING and other is None:
             return (
                 f"{rival.id} was given {rival.address} too, and has no lease now. Give it another address, and run"
-                f" {release} here. Then run `ringipam conflicts resolve ADDRESS` here, and afterwards on the others"
+                f" {release} here",
+                "Then run `ringipam conflicts resolve ADDRESS` here, and afterwards on the other hosts",
             )
         if other is None or other.id != rival.id:
-            step = f"Stop it and run {release}, or stop and release what has taken its place"
+            step = f"Stop it and run {release}, or stop and release the holder that has taken its place"
         elif other.via:
             step = "Restart one container that has the address, and release nothing by hand"
         else:
             step = f"Stop one container that has the address, and run {release} once"
         return (
             f"{_holder_of(rival)} had {_addresses_of(rival)} before the data of this host was lost, or in another ring,"
-            f" and may still use it. {step}. Then run `ringipam conflicts resolve ADDRESS --take` here"
+            f" and may still use it. {step}",
+            "Then run `ringipam conflicts resolve ADDRESS --take` here",
         )
 
 

@@ -89,7 +89,7 @@ def test_on_a_terminal_the_user_is_asked_and_the_question_is_not_in_the_json(
     os.close(ours)
     os.close(theirs)
     assert "host2 was last heard 12 s ago and has 9 leases. Is host2 switched off for good?" in answered.stderr
-    assert "If not, or if a host that does not answer" in answered.stderr
+    assert "is not off for good, or if it has given addresses to a host that does not answer" in answered.stderr
     assert answered.returncode == (0 if done else 1)
     assert len(changes(book)) == done
     if done:
@@ -181,7 +181,11 @@ def test_rejoin_shows_the_leases_first_and_then_what_to_do_next(run: Run, book: 
     out = run("rejoin", "--yes").out
 
     assert out.startswith("host1.3f9a would become a new peer; 1 lease: kept")
-    assert out.endswith("now host1.77c1; next, here, once it has stopped: remove it\n")
+    assert out.splitlines()[-3:] == [
+        "this host is now host1.77c1",
+        "check that it has stopped",
+        "then free the old ranges, on this host: remove it",
+    ]
     assert json.loads(run("rejoin", "--yes", "--json").out)["to"] == "host1.77c1"
 
 

@@ -73,7 +73,7 @@ def test_a_host_that_is_back_before_its_removal_has_ended_is_not_removed(make_la
 
     with ThreadPoolExecutor() as pool:
         removal = pool.submit(h1.fails, "remove-peer", "h3", "--off", "--yes", "--timeout", "60")
-        until("h2 has promised it", lambda: "bound to the removal of h3" in str(h2.view("status")["warnings"]))
+        until("h2 has promised it", lambda: "is removing h3, and this host waits" in str(h2.view("status")["warnings"]))
         h3.launch("--init", "consensus=4", *lab.peers_of(h3))
         new = h3.allocate("h3-again", 10)
         h4.mend()
@@ -177,7 +177,7 @@ def test_a_live_host_is_removed_by_force_only_and_learns_of_it(make_lab: Callabl
     status, why = h1.fails("remove-peer", "h2", "h3", "--off", "--yes", "--timeout", "2")
 
     assert status == 1
-    assert "Run `ringipam leave` there" in why
+    assert "Run `ringipam leave` on h" in why
     assert [host.state() for host in lab.hosts] == ["ready"] * 3
 
     for host in (h2, h3):

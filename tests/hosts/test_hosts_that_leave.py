@@ -62,7 +62,7 @@ def test_a_leaver_that_is_killed_half_way_goes_on_after_its_restart(make_lab: Ca
 
     status, why = h2.fails("leave", "--yes", "--timeout", "1")
     assert status == 1
-    assert "it goes on: waiting for h3" in why
+    assert "keeps trying: waiting for h3" in why
     h2.stop(signal.SIGKILL)
     h2.launch(*options, *lab.peers_of(h2))
 
@@ -92,7 +92,7 @@ def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_re
     h2.cli("claim", "switch", "10.33.0.9/24")
     h2.cli("claim", "printer", "10.34.0.9/24")
     until("h1 has a copy", lambda: "1 of 2: h1" in h2.cli("status"))
-    assert "claim it on another host" in h2.fails("leave", "--yes")[1]
+    assert "Claim it on another host" in h2.fails("leave", "--yes")[1]
     old = h2.peer
     h2.stop()
     until("h2 is missed", lambda: h1.alive() == 0, 30)

@@ -43,7 +43,10 @@ from ringipam.model.lease import BLOCK, LASTING, Lease, holder_text, is_nameless
 SILENT_MS = REPEAT_MS + 2 * TELL_INTERVAL_MS
 """A host that has the address repeats its report within this time."""
 CHECK_MS = 1_000
-NOT_OWNED = "it is leased here, but this host does not own it: add --take once no other host has a holder of it"
+NOT_OWNED = (
+    "the address is leased here, but this host does not own it. Check that no other host has a holder of the address."
+    " Then add --take"
+)
 
 
 class _Resolution(NamedTuple):
@@ -225,11 +228,15 @@ class Resolutions(Part):
         if self.history.on_hold or self.members.me.standing is not Standing.MEMBER:
             raise FencedError(f"this host cannot own anything: {self.history.on_hold or 'it is leaving'}")
         if self.members.pledges:
-            raise NotReadyError("a removal is under way, to which this host is bound: take it when that is over")
+            raise NotReadyError(
+                "a removal is under way, and this host takes part in it: try again when the removal is over"
+            )
         ring = self.possession.ring
         managed = (part for one in self.ranges.all for part in doubtful.within(*one.range))
         if not all(claim.owner for part in managed for claim in ring.columns(*part)[1]):
-            raise NotReadyError("this host has not heard yet who owns it: try again when it reaches the others")
+            raise NotReadyError(
+                "this host has not heard yet who owns the address: try again when this host reaches the other hosts"
+            )
         carried = (piece for stray in sorted(self._disputes.strays) for piece in doubtful.within(*stray))
         untold = self._disputes.untold
         unaware = [owner for piece in carried for owner in ring.owners(*piece) if untold(owner, piece)]
@@ -241,8 +248,12 @@ class Resolutions(Part):
         ]
         if owner := next(filter(self._may_issue, unaware), ""):
             if self.shared.successor_of(owner):
-                raise NotReadyError(f"{owner}, a former peer, owns it: first remove that as `ringipam status` says")
-            raise NotReadyError(f"{name_of(owner)} owns it, and does not know yet that it is in doubt: try again")
+                raise NotReadyError(
+                    f"{owner}, a former peer, owns the address: first remove that peer as `ringipam status` says"
+                )
+            raise NotReadyError(
+                f"{name_of(owner)} owns the address, and does not know yet that it is in doubt: try again"
+            )
 
     def _may_issue(self, peer: str) -> bool:
         """Whether another peer may issue addresses.

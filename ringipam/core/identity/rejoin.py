@@ -42,13 +42,14 @@ from ringipam.model.counts import count_text
 from ringipam.model.lease import FIRST_MAC, GROUP, LASTING, Lease, machine_of
 
 AFTER_REJOIN = (
-    "nothing here uses an address that `ringipam list` does not show under its id"
-    " (stop that, or claim it right afterwards if no other id has it)"
+    "`ringipam list` shows every address in use on this host, with the right holder. Stop any holder that is missing,"
+    " or claim its address right after the {} if no other holder has it"
 )
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
 NO_WITNESS = (
-    "no member of the ring can be reached, and one must know the new peer first: try again when one can. It must also"
-    " have learned the plan and the addresses of all users and machines, which takes a few seconds"
+    "no member of the ring can be reached, and a member must know the new peer first. That member must also have"
+    " learned the plan and the addresses of all users and machines, which takes a few seconds. Try again when a member"
+    " can be reached"
 )
 WITNESS_TIMEOUT_MS = 3_000
 """How long a rejoin waits until a member has stored the new peer."""
@@ -219,6 +220,7 @@ class Rejoins(Part):
         same_ring = self._stays_in_ring()
         owns_still = same_ring and not self.members.gone(self.me)
         leases = *self._kept_leases(), *self.displaced, *([] if same_ring else self._shared_leases())
+        once = AFTER_REJOIN.format("removal" if owns_still else "rejoin")
         return RejoinReport(
             from_=self.me,
             to=successor,
@@ -228,7 +230,7 @@ class Rejoins(Part):
             else "kept: each address is claimed from its current owner; `ringipam conflicts` lists those that another"
             " host uses now",
             next=f"ringipam remove-peer {self.me} --off" if owns_still else "",
-            once=AFTER_REJOIN if owns_still or self.members.me.standing is Standing.REMOVED else "",
+            once=once if owns_still or self.members.me.standing is Standing.REMOVED else "",
         )
 
     def _kept_leases(self) -> list[Lease]:

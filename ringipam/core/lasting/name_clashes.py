@@ -64,6 +64,6 @@ class MachineNameClashes(Part):
 def _two_meanings(device: Lease) -> str:
     return (
         f"{former_machine(device)} can also mean a machine from another ring, which is now the device {device.id}."
-        f" Once nothing asks for that one by its old name, run `ringipam claim {shlex.quote(device.id)}"
+        f" Once nothing asks for that device by its old name, run `ringipam claim {shlex.quote(device.id)}"
         f" {device.interface}`"
     )

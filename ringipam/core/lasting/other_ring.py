@@ -123,8 +123,9 @@ class LeasesFromOtherRing(Part):
         if self.ranges.of(lease.at) is None:
             self.effects.warn(
                 f"brought {lease.address}",
-                f"{lease.id} has {lease.address} from another ring, and this one does not manage that: once all hosts"
-                " of that ring have joined, add a range that contains it (`ringipam range add`)",
+                f"{lease.id} has {lease.address} from another ring, and this ring does not manage the address. Wait"
+                " until all hosts of the other ring have joined. Then add a range that contains the address"
+                " (`ringipam range add`)",
             )
             return False
         asked = self._asked.get(lease.at)
@@ -158,8 +159,8 @@ class LeasesFromOtherRing(Part):
         self.effects.warn(
             key,
             f"{lease.id} was brought from another ring as {known.first_mac}, and this host knew it as"
-            f" {lease.first_mac}: keep the replaced hardware off. Run `ringipam machine add` with the first MAC"
-            " address. If the second is the new one, run it with that 15 s later",
+            f" {lease.first_mac}. Keep the replaced hardware off. Run `ringipam machine add` with {known.first_mac}."
+            f" If {lease.first_mac} is the new hardware, wait 15 s, and run the command again with {lease.first_mac}",
         )
         return True
 

@@ -210,8 +210,8 @@ class Gossip(Part):
         elif self.effects.now >= self._alone_ms:
             self.effects.warn(
                 "unseen",
-                "no other host was reached since the start. If the data here was restored from a copy, restart with"
-                " --on-restart verify: then nothing is issued before another host has confirmed the data",
+                "no other host was reached since the start. If this host's data was restored from a copy, restart with"
+                " --on-restart verify. This host then issues nothing until another host has confirmed the data",
             )
 
     def reconcile(self, neighbour: str) -> None:

@@ -398,7 +398,7 @@ class Links(Part):
         advice = "run `ringipam connect HOST` with a host of the ring that stays, then repeat `rejoin`"
         if met and not chosen and (named := self.dialler.connected):
             if self.dialler.named in self.members or named == self.dialler.own_address:
-                raise RequestError(f"this host is in the ring of {named} already. If that one is given up, {advice}")
+                raise RequestError(f"this host is in the ring of {named} already. To give up that ring, {advice}")
             raise RequestError(f"no other ring has answered at {named}: {advice}")
         if met and not chosen and self.former.given_up:  # `rejoin` may have been repeated
             raise RequestError(f"this host has changed to another ring before. To move it again, {advice}")

@@ -434,7 +434,8 @@ class SharedDocuments:
         """What an operator has to look at, for `status`."""
         found = [self._conflict(name) for name in sorted(filter(self._is_contested, self.documents))]
         found += [
-            f"the group {name} is nowhere, as {other} has an address of it: correct that with `ringipam apply`"
+            f"the group {name} is up on no host, as {other} has one of its addresses: correct the plan with"
+            " `ringipam apply`"
             for name, other in self._contested.items()
         ]
         return found + [

@@ -297,8 +297,8 @@ class Possession:
         for start, end, _, new in changed:
             if new.writer == self._me and new.version > 1:
                 self._history.fence(
-                    f"{self._ranges.describe(start, end)} has an entry in the ring that this host wrote and does not"
-                    " know: its disk was rolled back",
+                    f"this host wrote the ring's entry for {self._ranges.describe(start, end)}, and has no record of"
+                    " it: its disk was rolled back",
                     lost_data=True,
                 )
                 return

@@ -68,8 +68,9 @@ class Defaults(Part):
         subnets = self.subnets()
         if (former := passed_over(subnets)) is not None and self._has_earlier_containers(former):
             yield (
-                f"the default subnet has moved to {subnets[0]}, as a pool covers {former}, where earlier containers"
-                f" still run: if that is your network for ordinary containers, keep it with `launch --subnet {former}`"
+                f"the default subnet has moved to {subnets[0]}, as a pool covers {former}. Earlier containers still"
+                f" run in {former}. If that is your network for ordinary containers, keep it with"
+                f" `launch --subnet {former}`"
             )
 
     def _has_earlier_containers(self, former: Cidr) -> bool:

@@ -59,8 +59,8 @@ SEGMENTS_MAX = 10_000
 GIFTS_MAX = 256
 """Ranges given away in one step, which limits the size of messages."""
 CLAIMED = (
-    ". If a device goes on to use a claimed address, such as that of {}, exclude it in the address plan before the"
-    " release, and claim it on another host afterwards"
+    ". If a device goes on using a claimed address, such as the address of {}, exclude the address in the address plan"
+    " before the release. Claim it on another host afterwards"
 )
 PODS = (
     "pods of DaemonSets stay after a drain, so never use --drop-leases while this node runs. Instead, `kubectl drain`"
@@ -155,11 +155,11 @@ class Leaving(Part):
         if self.has_left:
             raise RequestError(LEFT, already_done=True)
         if self.history.fenced:
-            raise FencedError(f"this host owns nothing that it could give away: {self.history.fenced}")
+            raise FencedError(f"this host is fenced, so it cannot leave: {self.history.fenced}")
         if not self.possession.cluster:
             raise NotReadyError("there is no ring yet to leave")
         if not self.members.others():
-            raise RequestError("no other host could take over: this one is alone in its ring")
+            raise RequestError("this host is alone in its ring, so no other host could take over")
         if self.history.recovering:
             raise NotReadyError("this host is looking for its former leases: try again in a few seconds")
         if self._departure is None and not verb.drop_leases:
@@ -167,7 +167,7 @@ class Leaving(Part):
         if self._rounds.coordinating:
             raise RequestError("a removal is under way here: wait until it is over")
         if self.possession.conflicts:
-            raise RequestError("addresses are in doubt here: see `ringipam conflicts`, resolve them first")
+            raise RequestError("addresses are in doubt here: see `ringipam conflicts`, and resolve them first")
         check_not_lent(self.leases)
         self._check_lasting(verb)
         leases = [lease for lease in self.leases if _is_used(lease)]
@@ -184,47 +184,49 @@ class Leaving(Part):
             networks = ". First remove Docker's networks: each keeps an address of its block" if has_networks else ""
             claims = next((CLAIMED.format(one.id) for one in leases if one.class_ == STATIC and not one.via), "")
             raise RequestError(
-                f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}; stop what uses them"
-                f" and run `ringipam release ID`, or --drop-leases if they are gone already{claims}{networks}{spare}"
+                f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}{networks}. Stop each"
+                f" holder, and run `ringipam release ID`{spare}{claims}. If the holders are gone already, use"
+                " --drop-leases"
             )
 
     def _check_recovered(self) -> None:
         """Raise an error if leases are lost, or may still come back (S27). Their addresses would go to heirs."""
         if silent := self.former.unanswered(list(self.former.sought)):
             raise NotReadyError(
-                f"this host {still_asks(silent)}: bring that back, or --drop-leases if nothing runs here any more"
+                f"this host {still_asks(silent)}: bring {name_of(silent[0])} back. If nothing runs here any more, use"
+                " --drop-leases"
             )
         if named := self._after_reboot.named():
             raise RequestError(
-                f"this host still gets {named} back: first remove its old peer (see `ringipam status`), or"
-                " --drop-leases if these holders are gone already"
+                f"this host still gets {named} back. First remove its old peer (see `ringipam status`). If these"
+                " holders are gone already, use --drop-leases"
             )
         if lost := self.unleased.lost_leases:
             raise RequestError(
-                f"{address_text(min(lost))} is in use here without a lease: stop what uses it (see `ringipam status`),"
-                " or --drop-leases if that is gone already"
+                f"{address_text(min(lost))} is in use here without a lease: stop its holder (see `ringipam status`)."
+                " If the holder is gone already, use --drop-leases"
             )
 
     def _check_lasting(self, verb: Leave) -> None:
         """Raise an error if only this host knows a user, machine or device (S36). They outlast its containers."""
         if devices := self._lasting.unshared_devices():
             why = self._lasting.obstacle() or "see `ringipam status`"
-            raise RequestError(f"only this host knows the device {with_address(devices[0])} yet: {why}")
+            raise RequestError(f"no other host knows the device {with_address(devices[0])} yet: {why}")
         brought = (*self.leases.lasting.values(), *self.holders.reserved())
         for lease in brought:
             has = f"{lease.id} has {lease.address} from another ring"
             if self.ranges.of(lease.at) is not None:
-                raise RequestError(f"{has}, which only this host knows yet: see `ringipam conflicts`, or try again")
+                raise RequestError(f"{has}, which no other host knows yet: see `ringipam conflicts`, or try again")
             if not (verb.drop_leases and (self._has_warned or self._departure is not None)):
                 self._has_warned = True
                 raise RequestError(
-                    f"{has}, outside the ranges: see `ringipam status`, or repeat this with --drop-leases to forget all"
-                    f" such holders ({len(brought)})"
+                    f"{has}, outside the ranges: see `ringipam status`. To forget all holders from another ring"
+                    f" ({len(brought)}), repeat the command with --drop-leases"
                 )
 
     def _too_late(self, verb: Leave) -> RequestTimeoutError:
-        waited = f"not left within {verb.timeout_ms / 1000:g} s"
-        return RequestTimeoutError(f"{waited}, it goes on: waiting for {self.waiting_for()}")
+        waited = f"this host has not left within {verb.timeout_ms / 1000:g} s"
+        return RequestTimeoutError(f"{waited}, but keeps trying: waiting for {self.waiting_for()}")
 
     def _ask_again(self) -> None:
         self._asking.after(REPEAT_MS)
@@ -242,7 +244,7 @@ class Leaving(Part):
         if self.shared.dhcp.get(self.me):
             return "the DHCP server of this host to stop"
         if (lease := self._restored()) is not None:
-            return f"the release of {with_address(lease)}, whose lease came back from a copy: stop that first"
+            return f"the release of {with_address(lease)}, whose lease came back from a copy: stop its holder first"
         missing = []
         for peer in self._missing(departure):
             away_s = self.members.unreachable_s(peer, self.effects.now)

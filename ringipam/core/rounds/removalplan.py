@@ -15,6 +15,7 @@ from ringipam.core.wire.members import Standing
 from ringipam.errors import FencedError, NotReadyError, RequestError
 from ringipam.model.address import Cidr
 from ringipam.model.config import RANGES_MAX
+from ringipam.model.counts import count_text
 
 
 class RemovalPlans(Part):
@@ -51,7 +52,9 @@ class RemovalPlans(Part):
         if not self.history.hold_passes and (hold := self.history.on_hold_without(targets)):
             raise FencedError(f"this host cannot change the cluster: {hold}")
         if self.members.me.standing is not Standing.MEMBER:
-            raise NotReadyError("this host is leaving: run the command on another, or on a new one if all are leaving")
+            raise NotReadyError(
+                "this host is leaving: run the command on another host, or on a new host if all hosts are leaving"
+            )
 
     def resolve(self, verb: RemovePeers) -> tuple[str, ...]:
         self.check_ring()
@@ -120,7 +123,8 @@ class RemovalPlans(Part):
         """Only the operator can know whether a silent host is off or cut off."""
         names = ", ".join(map(name_of, targets))
         return RequestError(
-            "nothing was removed: a host that is only out of reach keeps its addresses, and nobody else issues them. If"
-            f" {names} is switched off or destroyed for good, say so with --off; the containers there lose their"
-            f" addresses, about {self._in_use(targets, found)}"
+            "nothing was removed: a host that is only out of reach keeps its addresses, and nobody else issues them. A"
+            f" removal takes about {count_text(self._in_use(targets, found), 'address')} from the containers there."
+            f" Check that {names} {'are' if targets[1:] else 'is'} switched off or destroyed for good. Then say so"
+            " with --off"
         )

@@ -469,7 +469,10 @@ class Rounds(Part):
             found.append(
                 "bring missing members back, or name those that are switched off for good in the same command"
                 if request.range is None
-                else "every member must agree: bring missing ones back, or first remove those that are off for good"
+                else (
+                    "every member must agree: bring missing members back, or first remove the members that are off for"
+                    " good"
+                )
             )
         else:
             others = map(name_of, sorted(self._competing))
@@ -482,6 +485,6 @@ class Rounds(Part):
 def _alive_error(alive: Sequence[str], witness: str) -> RequestError:
     names = ", ".join(map(name_of, alive))
     return RequestError(
-        f"nothing was removed: {name_of(witness)} has a connection with {names}. Run `ringipam leave` there, or switch"
-        " the machine off for good and try again"
+        f"nothing was removed: {name_of(witness)} has a connection with {names}. Run `ringipam leave` on {names}, or"
+        " switch the machine off for good and try again"
     )

@@ -11,8 +11,8 @@ from ringipam.model.lease import Lease
 
 def has_not_answered(claim: Lease, hosts: Collection[str]) -> str:
     return (
-        f"{claim.address} was in use on {', '.join(hosts)} too, from where no answer comes: bring that back, or remove"
-        " it if it is off for good"
+        f"{claim.address} was in use on {', '.join(hosts)} too, and no answer comes from there: bring that host back,"
+        " or remove it if it is off for good"
     )
 
 

@@ -45,8 +45,8 @@ class DockerWatch:
             found.append(NO_API)
         if self._unleased:
             found.append(
-                f"Docker's default bridge has no lease for {self._unleased}, so others can get its addresses:"
-                " `ringipam dns connect-docker` leases that again"
+                f"Docker's default bridge has no lease for {self._unleased}, so others can get its addresses. To lease"
+                " them again, run `ringipam dns connect-docker`"
             )
         return found
 

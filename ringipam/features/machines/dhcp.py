@@ -180,7 +180,9 @@ class Dhcp(LastingHooks):
             )
         elif new and self._servers.may_know_old_data():
             self.effects.warn(
-                "dhcp", "this host begins to serve DHCP once it has heard an owner of addresses with confirmed data"
+                "dhcp",
+                "this host begins to serve DHCP once it has heard from a host that owns addresses and has"
+                " confirmed data",
             )
         elif self._notice.unknown:
             names = ", ".join(map(self.members.title, self._notice.missing()))

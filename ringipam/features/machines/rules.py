@@ -336,8 +336,8 @@ class Machines(Part):
             name, named = lease.id.removeprefix("machine:"), self.shared.mac_of(lease.id)
             if named not in ("", lease.mac) and lease.mac in self._servers.hardware(name) - self.shared.macs_of(name):
                 found.append(
-                    f"the machine {name} is {named}, and {lease.mac} has its address {lease.address}: switch one of"
-                    " them off, and run `ringipam machine add` for the other"
+                    f"the machine {name} is {named}, but {lease.mac} has its address {lease.address}. Switch one of"
+                    " the two off. Then run `ringipam machine add` for the other"
                 )
         for leases in self.register.doubled():
             by_subnet: dict[object, list[Lease]] = {}
@@ -346,7 +346,7 @@ class Machines(Part):
             for same in by_subnet.values():
                 if len(same) > 1:
                     both = " and ".join(f"{one.address} ({one.id})" for one in same)
-                    found.append(f"one interface has {both}: release one only if the machine does not use it")
+                    found.append(f"one interface has {both}: release an address only if the machine does not use it")
         return found
 
 

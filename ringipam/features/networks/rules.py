@@ -97,7 +97,10 @@ class NetworkTables(Part):
         subnets = self._networks.subnets.items()
         held = (name for name, its in subnets for subnet in its if any(self.holders.leases_within(*subnet.range)))
         if names := names_text(sorted(set(held))):
-            yield f"containers of {names} on this host may be open to all its other containers: stop them, or mend that"
+            yield (
+                f"containers of {names} on this host may be open to all its other containers. Stop the containers of"
+                f" {names}, or fix the reason why this host is left out of the networks"
+            )
 
     def _left_out(self) -> list[str]:
         """A member's tags are known once it has said something since this host's start."""

@@ -94,8 +94,8 @@ class Removing(Part):
         for peer, why in left.items():
             self.effects.warn(
                 f"{WARNING} {peer}",
-                f"the Node of {peer} was deleted, but only an operator can remove this peer, as {why}. Once its"
-                " machine is off, remove it: until then, other removals wait for it",
+                f"the Node of {peer} was deleted, but only an operator can remove this peer, as {why}. Other removals"
+                " wait for it. Check that its machine is off. Then remove the peer",
             )
         due = tuple(peer for peer in deleted if peer not in left)[:TARGETS_MAX]
         unheard = (one.peer for one in self.members.all() if one.health is not Health.ALIVE and not one.standing.gone)

@@ -48,8 +48,8 @@ async def warnings(host: Host) -> list[str]:
         if (blocks := network.unleased(list(leases))) and network in stored():  # it may have been removed meanwhile
             subnets = " and ".join(map(str, blocks))
             found.append(
-                f"the Podman network {name} has no lease for {subnets}, so others can get its"
-                f" addresses: `ringipam podman create {name}` leases that again, `ringipam podman remove {name}`"
-                " removes the network"
+                f"the Podman network {name} has no lease for {subnets}, so others can get its addresses. To lease them"
+                f" again, run `ringipam podman create {name}`. To remove the network, run"
+                f" `ringipam podman remove {name}`"
             )
     return found

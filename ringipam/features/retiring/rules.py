@@ -110,8 +110,8 @@ class RangeStates(Part):
         for whole in self.ranges.all:
             if len(self.shared.rivals(f"{RANGE}{whole}")) > 1:
                 yield (
-                    f"two operators have changed the range {whole} at the same time, and it is {self._state(whole)}:"
-                    " repeat the right one of `ringipam range drain`, `retire` and `restore`"
+                    f"two operators have changed the range {whole} at the same time, and it is {self._state(whole)}."
+                    " Decide which state is right. Then repeat `ringipam range drain`, `retire` or `restore`"
                 )
             if self._state(whole) == RETIRED and self.holders.held(*whole.range):
                 yield f"the retired range {whole} has leases again: see `ringipam range list {whole}`"

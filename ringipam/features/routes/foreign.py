@@ -68,6 +68,7 @@ class Foreign:
     def warnings(self) -> Iterator[str]:
         if named := ", ".join(map(address_text, list(self.addresses)[:NAMED_MAX])):
             yield (
-                f"this host talks to {named}, which lies in the cluster's ranges and is no container: routes leave"
-                " that out until a restart. Unless you have, exclude its network on all hosts, or choose another range"
+                f"this host talks to {named}, which lies in the cluster's ranges and is no container. Routes leave"
+                " that address out until a restart. Exclude its network on all hosts if you have not done so, or"
+                " choose another range"
             )

@@ -100,8 +100,8 @@ class TunnelSwitch(Part):
             yield f"{name_of(writer)} has not finished trying the tunnels: run `ringipam tunnels on` or `off`"
         if {"", "on"} <= {*self.shared.rivals(SWITCH)}:
             yield (
-                f"two operators have switched the tunnels at the same time, and they are {state}: repeat the right one"
-                " of `ringipam tunnels on` and `off`"
+                f"two operators have switched the tunnels at the same time, and they are {state}. Decide which state"
+                " is right. Then repeat `ringipam tunnels on` or `off`"
             )
 
     # ── this host's end ──────────────────────────────────────────────────────────────────────────

@@ -152,8 +152,8 @@ def _what_stays(*, is_member: bool) -> Iterator[str]:
     """Yield the warnings for a host that does not leave. Its removal frees all of its addresses."""
     if is_member:
         yield (
-            "this host stays in its ring. If it never returns, run `ringipam remove-peer` on another one once nothing"
-            " here uses an address of the ring"
+            "this host stays in its ring. If it never returns, check that nothing here uses an address of the ring."
+            " Then run `ringipam remove-peer` on another host"
         )
     with Netlink() as netlink:
         spares = [address_text(one.interface.address) for one in present_addresses(netlink) if one.tag == SPARE]

@@ -178,8 +178,8 @@ class Reconciler:
             self.other_engine_notice = ""
         elif not self.other_engine_notice:
             self.other_engine_notice = (
-                "another Docker engine answers than the one whose containers have addresses from this host, so"
-                f" their addresses are not released; if the old engine is gone for good, remove {self._engine_file}"
+                "another Docker engine answers than before, so the addresses of the old engine's containers are not"
+                f" released. If the old engine is gone for good, remove {self._engine_file}"
             )
             _log.warning("%s", self.other_engine_notice)
         return owner in same

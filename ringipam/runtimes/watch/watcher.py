@@ -59,7 +59,7 @@ NO_ANSWER = (
 )
 OTHER_DATA = (
     "the engine at {path} has started without its data, so its former containers ({count}, such as {id}) keep their"
-    " addresses: mount that data, or release them if it is gone for good"
+    " addresses. Mount the engine's data. If the data is gone for good, release the addresses"
 )
 
 logger = logging.getLogger("ringipam")

@@ -99,7 +99,7 @@ def test_what_somebody_still_holds_stays_in_doubt_although_an_operator_has_resol
     solo.receive(B, Dispute(1, (held,), ""))
 
     assert resolve(solo, "10.0.0.5") == {"resolved": ["10.0.0.5"] * 2, "waits_for": ["b"]}
-    assert "once b was heard" in str(conflicts(solo)[0]["advice"])
+    assert "still has to hear from b." in str(conflicts(solo)[0]["advice"])
     assert solo.receive(B, Dispute(2, (held,), "")) == [Disputed(2, ANY)]
     solo.hear(B)
 

@@ -114,7 +114,7 @@ def test_s12_an_entry_of_its_own_that_a_peer_does_not_know_shows_that_it_has_los
     solo.receive(B, Rumour(1, (given,), ()))
 
     assert fenced(solo)
-    assert "has an entry in the ring that this host wrote and does not know" in str(status(solo)["reason"])
+    assert "this host wrote the ring's entry for" in str(status(solo)["reason"])
 
 
 def test_s12_a_fence_holds_over_a_restart() -> None:

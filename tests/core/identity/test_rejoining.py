@@ -51,7 +51,7 @@ def test_rejoin_says_what_becomes_of_the_leases_before_it_acts() -> None:
     assert plan["to"] is None
     assert [lease["id"] for lease in plan["leases"]] == ["web"]  # type: ignore[union-attr,index]
     assert plan["next"] == "", "its former self is removed already"
-    assert "`ringipam list` does not show" in plan["once"]
+    assert "`ringipam list` shows every address in use on this host" in plan["once"]
     assert solo.stored == before
 
 

@@ -191,7 +191,7 @@ def test_a_printer_outlives_a_host_that_leaves_right_after_it_has_got_a_pool(is_
 
     left = answer(world, "h3", Leave(20_000, drop_leases=True))
 
-    assert ("only this host knows the device printer" if is_alone else "heirs") in str(left)
+    assert ("no other host knows the device printer" if is_alone else "heirs") in str(left)
     for name in down:
         world.restart(name)
     world.run_for(20_000)

@@ -559,7 +559,7 @@ def test_status_asks_for_the_range_of_a_user_only_for_the_time_after_the_last_ho
     """The containers of the hosts that have not come yet are known to nobody in this ring."""
     world, _ = user_outside_the_ranges()
 
-    assert "once all hosts of that ring have joined, add a range" in str(answer(world, "h4", ShowStatus()))
+    assert "until all hosts of the other ring have joined. Then add a range" in str(answer(world, "h4", ShowStatus()))
 
 
 def test_a_range_that_is_added_for_a_user_of_another_ring_gives_nobody_else_the_address() -> None:

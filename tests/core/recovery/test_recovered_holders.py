@@ -219,7 +219,7 @@ def test_advice_to_remove_an_old_peer_says_that_it_may_be_another_machine() -> N
 
     for advice in (str(answer(world, "h1", ShowStatus())), str(answer(world, "h1", Release("user:bob")))):
         assert "came back as" in advice
-        assert "another machine with the same name, switch it off first" in advice
+        assert "Switch off any other machine called h1. Then free the old ranges" in advice
 
 
 def test_a_host_whose_only_partner_has_its_name_is_not_told_to_remove_that() -> None:
@@ -513,7 +513,7 @@ def test_a_removed_host_with_an_old_disk_says_at_its_rejoin_that_containers_may_
     done = answer(world, "h2", Rejoin())
 
     assert isinstance(done, dict)
-    assert (done["next"], done["once"]) == ("", AFTER_REJOIN)
+    assert (done["next"], done["once"]) == ("", AFTER_REJOIN.format("rejoin"))
 
 
 def test_a_process_whose_data_was_confirmed_keeps_its_leases_whatever_a_clone_has_copied() -> None:

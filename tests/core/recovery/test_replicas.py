@@ -200,7 +200,7 @@ def test_a_removal_says_what_is_known_of_the_host_and_ends_its_copies() -> None:
     assert (known["peer"], known["leases"]) == (peer, 2)
     assert 10 <= known["last_heard_s"] <= 20
     refusal = answer(world, "h3", RemovePeers((peer,), 5_000))
-    assert "lose their addresses, about 2" in str(refusal)
+    assert "takes about 2 addresses from the containers" in str(refusal)
 
     assert isinstance(answer(world, "h3", RemovePeers((peer,), 5_000, off=True)), dict)
     world.run_for(5_000)

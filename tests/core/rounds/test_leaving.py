@@ -128,7 +128,7 @@ def test_s11_a_leaver_is_not_gone_before_its_heirs_have_its_ranges_durably_and_s
     assert standing(solo) is Standing.LEAVING
     error = solo.answers[number]
     assert isinstance(error, RequestTimeoutError)
-    assert "it goes on: waiting for a (" in error.message
+    assert "keeps trying: waiting for a (" in error.message
     status = solo.answer(ShowStatus())
     assert isinstance(status, dict)
     assert "leaving the ring" in str(status["reason"])

@@ -101,7 +101,7 @@ def test_status_says_who_is_missing() -> None:
     status = solo.answer(ShowStatus())
 
     assert isinstance(status, dict)
-    assert any(text.startswith("a has not been heard since this host was upgraded") for text in status["warnings"])
+    assert any(text.startswith("this host has not heard from a since its own upgrade") for text in status["warnings"])
 
 
 def test_status_does_not_take_one_peer_of_a_host_with_two_rings_for_the_successor_of_the_other() -> None:
@@ -139,7 +139,7 @@ def test_status_does_not_ask_to_upgrade_a_host_that_came_back_as_a_new_peer() ->
 
     status = str(solo.answer(ShowStatus()))
     assert "came back" in status
-    assert "upgrade it too" not in status
+    assert "since its own upgrade" not in status
 
 
 def greet_as_the_first_release(solo: Solo, peer: str) -> None:

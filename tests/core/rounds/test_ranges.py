@@ -61,7 +61,7 @@ def test_no_range_is_added_while_a_member_is_down_and_the_error_names_it() -> No
 
     assert isinstance(refused.answer, RequestTimeoutError)
     assert "h3 has been unreachable" in refused.answer.message
-    assert "remove those that are off for good" in refused.answer.message
+    assert "remove the members that are off for good" in refused.answer.message
     world.restart("h3")
     world.run_for(5_000)
     assert isinstance(ask(world, "h1", AddRange(NEW, 5_000)).answer, dict)

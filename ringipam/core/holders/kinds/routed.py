@@ -237,9 +237,10 @@ def leftovers(
 
 def was_outrun(address: int, holder: str) -> str:
     return (
-        f"{address_text(address)} of {holder} was taken while this host was off or had no route to it, and {holder}"
-        f" must not use it: see `ringipam why {address_text(address)}`. Free it there, or give {holder} another"
-        " address and release this one. Once a range contains it, it stays refused until you release it here too"
+        f"{address_text(address)} of {holder} was taken while this host was off or had no route to it. {holder} must"
+        f" not use the address. See who has it: `ringipam why {address_text(address)}`. Free the address there, or"
+        f" give {holder} another address and release {address_text(address)} here. Once a range contains the address,"
+        " it stays refused until you release it here too"
     )
 
 

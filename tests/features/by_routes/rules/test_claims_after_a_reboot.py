@@ -48,7 +48,7 @@ def test_a_claim_whose_address_another_host_has_is_shown_and_comes_back_when_tha
             await pass_time(world, 25)
             assert not routed(), "the other holder is not disturbed"
             for claim in CLAIM, replace(CLAIM, is_new=True):
-                with pytest.raises(InUseError, match="db must not use it"):
+                with pytest.raises(InUseError, match="db must not use the address"):
                     await asker.ask(claim)
             (warning,) = asker.holdings.warnings()
             assert warning.startswith("10.61.0.9 of db was taken while this host was off")
@@ -157,7 +157,7 @@ def test_a_refusal_outlives_a_reboot_and_the_silence_of_the_other_host_until_tha
             await pass_time(world, 25)
             assert ADDRESS in routed()
             assert asker.holdings.warnings() == [REFUSED]
-            with pytest.raises(InUseError, match="on h1 too, from where no answer comes"):
+            with pytest.raises(InUseError, match="on h1 too, and no answer comes"):
                 await asker.ask(CLAIM)
 
             assert isinstance(answer(world, "h2", RemovePeers(("h1",), off=True, force=False, timeout_ms=20_000)), dict)
@@ -189,7 +189,7 @@ def test_an_outrun_claim_waits_for_a_silent_host_that_had_the_address_also_after
             await pass_time(world, 25)
 
             assert not routed()
-            with pytest.raises(InUseError, match="db must not use it"):
+            with pytest.raises(InUseError, match="db must not use the address"):
                 await asker.ask(CLAIM)
             assert [lease.lease for lease in await leases_of(asker, "db")] == [number]
 
@@ -244,10 +244,10 @@ def test_a_new_range_does_not_revive_a_claim_whose_address_another_host_has() ->
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 25)
             assert not routed()
-            assert "db must not use it" in asker.holdings.warnings()[0]
+            assert "db must not use the address" in asker.holdings.warnings()[0]
             claim, further = replace(CLAIM, settle_ms=0), Allocate("db", None, 20_000)
             for verb in claim, AllocateAll((claim, further), 20_000):
-                with pytest.raises(InUseError, match="db must not use it"):
+                with pytest.raises(InUseError, match="db must not use the address"):
                     await asker.ask(verb)
             assert [lease.at for lease in await leases_of(asker, "db")] == [ADDRESS]
 
@@ -280,7 +280,7 @@ def test_a_claim_whose_address_a_group_has_got_is_shown_too() -> None:
 
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 5)
-            assert "db must not use it" in asker.holdings.warnings()[0]
+            assert "db must not use the address" in asker.holdings.warnings()[0]
 
     in_own_network(play)
 

@@ -106,7 +106,7 @@ def test_routes_that_were_lost_with_the_data_are_back_once_no_other_host_has_the
         async with daemon(world, "h2") as asker:
             await pass_time(world, 30)
             assert not routed(), "the lease may have ended, and its route would cut the other holder off"
-            assert "web must not use it" in asker.holdings.warnings()[0]
+            assert "web must not use the address" in asker.holdings.warnings()[0]
 
             run_ip(f"route flush proto {BIRD}", f"-6 route flush proto {BIRD}")
             await pass_time(world, 15)

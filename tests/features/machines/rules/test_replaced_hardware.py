@@ -163,7 +163,7 @@ def test_an_old_disk_does_not_replace_hardware_that_it_has_forgotten(world: Worl
     world.run_for(60_000)
 
     assert hardware(world, "m2") == [OTHER]
-    assert f"is {THIRD}, and {OTHER} has its address" in str(answer(world, "h1", ShowStatus())["warnings"])
+    assert f"is {THIRD}, but {OTHER} has its address" in str(answer(world, "h1", ShowStatus())["warnings"])
     assert "switch one of them off" in str(answer(world, "h1", address))
 
     assert answer(world, "h1", PutMachine("m2", THIRD)) is None

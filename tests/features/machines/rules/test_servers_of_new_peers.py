@@ -85,7 +85,7 @@ def test_with_verify_a_newcomer_offers_nothing_that_only_a_waiting_host_has_told
 
     world.run_for(60_000)
     assert servers.offers["h3"] == {}
-    assert "with confirmed data" in str(answer(world, "h3", ShowStatus()))
+    assert "has confirmed data" in str(answer(world, "h3", ShowStatus()))
 
     peer.start()
     world.run_for(60_000)

@@ -58,7 +58,7 @@ def test_an_address_of_two_groups_belongs_to_the_first_one() -> None:
     solo.receive(B, Members((), (), (DocumentVersion("group/free", 1, B, GROUP.replace("majority", "available"), ()),)))
 
     assert list(solo.peer.shared.plan.group) == ["free"]
-    assert "the group web is nowhere, as free has an address of it" in " ".join(solo.peer.shared.warnings())
+    assert "the group web is up on no host, as free has one of its addresses" in " ".join(solo.peer.shared.warnings())
 
 
 def test_a_group_is_nowhere_if_another_operator_made_a_pool_that_is_unique_by_routes_there() -> None:

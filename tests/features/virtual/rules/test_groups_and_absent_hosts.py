@@ -194,7 +194,7 @@ def test_two_groups_that_get_one_address_on_two_sides_keep_the_leases_of_their_o
     world.network.mend_all()
     world.run_for(120_000)
 
-    assert "the group web is nowhere" in str(answer(world, "h2", ShowStatus()))
+    assert "the group web is up on no host" in str(answer(world, "h2", ShowStatus()))
     assert "group:web" in str(answer(world, "h2", ClaimAddress("other", WEB, 24, 5_000)))
 
 
