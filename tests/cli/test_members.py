@@ -116,7 +116,7 @@ def test_leave_names_the_heirs(run: Run, book: FakeNode) -> None:
     ]
     assert out.endswith("\nthis host has left the ring: its daemon can be stopped\n")
     assert book.asked == [Leave(7_000, True)]
-    assert json.loads(run("leave", "--yes", "--json").out) == {"heirs": {"host2": 4096, "host3": 4096}}
+    assert json.loads(run("leave", "--yes", "--json").out) == {"heirs": {"host2": 4096, "host3": 4096}, "changed": True}
 
 
 def test_remove_peer_says_what_was_taken_over(run: Run, book: FakeNode) -> None:
