@@ -150,18 +150,18 @@ class _Daemon(DaemonInterface):
     """A `DaemonInterface` whose coroutines block instead of waiting for an event loop."""
 
     async def _dial(self) -> _Connection:
-        door = self._door
-        if door.path is not None:
+        address = self._address
+        if address.path is not None:
             connected = sockets.socket(sockets.AF_UNIX, sockets.SOCK_STREAM)
         else:
-            connected = sockets.create_connection((door.host, door.port), CONNECT_S)
+            connected = sockets.create_connection((address.host, address.port), CONNECT_S)
         try:
-            if door.path is not None:
-                connected.connect(str(door.path))
+            if address.path is not None:
+                connected.connect(str(address.path))
             else:
                 connected.setsockopt(sockets.IPPROTO_TCP, sockets.TCP_NODELAY, 1)
-            if door.context is not None:
-                connected = door.context.wrap_socket(connected, server_hostname=door.host)
+            if address.context is not None:
+                connected = address.context.wrap_socket(connected, server_hostname=address.host)
         except BaseException:
             connected.close()
             raise

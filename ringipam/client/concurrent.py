@@ -74,16 +74,16 @@ class AsyncClient(DaemonInterface):
             return await super().perform(kind, **arguments)
 
     async def _dial(self) -> _Connection:
-        door = self._door
-        if door.path is not None:
-            return _Connection(await anyio.connect_unix(door.path))
+        address = self._address
+        if address.path is not None:
+            return _Connection(await anyio.connect_unix(address.path))
         try:
             with anyio.fail_after(CONNECT_S):
-                if door.context is None:
-                    return _Connection(await anyio.connect_tcp(door.host, door.port))
+                if address.context is None:
+                    return _Connection(await anyio.connect_tcp(address.host, address.port))
                 return _Connection(
                     await anyio.connect_tcp(
-                        door.host, door.port, ssl_context=door.context, tls_standard_compatible=False
+                        address.host, address.port, ssl_context=address.context, tls_standard_compatible=False
                     )
                 )
         except TimeoutError:

@@ -74,14 +74,14 @@ class DaemonInterface(Interface):
         token: str | None = None,
         timeout: float = TIMEOUT_S,
     ) -> None:
-        self._door = daemon_address(socket, token_file, ca, cert, key, token)
+        self._address = daemon_address(socket, token_file, ca, cert, key, token)
         self._timeout_s = check_timeout(as_number("timeout", timeout))
         self._idle: list[tuple[Connection, AnswerParser, int]] = []
         """Each with the process that has opened it. After a fork, two processes would read each other's answers."""
 
     def __getstate__(self) -> dict[str, Any]:
         """A copy for another process opens its own connections."""
-        return {"_door": self._door, "_timeout_s": self._timeout_s, "_idle": []}
+        return {"_address": self._address, "_timeout_s": self._timeout_s, "_idle": []}
 
     def _timeout_of(self, given: float | None) -> float:
         """Return the timeout of a call: the client's, unless the caller has given one."""
@@ -101,13 +101,13 @@ class DaemonInterface(Interface):
 
         If that connection breaks, a request that may be repeated is sent once more, on a new connection.
         """
-        operation, name = kind.operation, self._door.name
+        operation, name = kind.operation, self._address.name
         timeout_s = check_timeout(as_number("timeout", self._timeout_of(arguments.get("timeout"))))
         if any(outer.parameter == "timeout" for outer in operation.fields.values()):
             arguments["timeout"] = timeout_s
         timeout_s += GRACE_S
         arguments = operation.plain(arguments)  # without defaults, as earlier daemons refuse fields that are new
-        route, request = encode(operation, arguments, self._door.token)
+        route, request = encode(operation, arguments, self._address.token)
         while self._idle:
             connection, answers, process = self._idle.pop()
             if process != os.getpid() or is_stale(connection.socket.fileno()):
@@ -147,7 +147,7 @@ class DaemonInterface(Interface):
                 _cancel(connection.socket.fileno())
             await connection.aclose()  # a late answer must not be taken for that of the next call
             if isinstance(error, TimeoutError):
-                raise unreachable(self._door.name, f"no answer within {timeout_s:.0f} s") from None
+                raise unreachable(self._address.name, f"no answer within {timeout_s:.0f} s") from None
             raise
         if answers.reusable:
             self._idle.append((connection, answers, process))

@@ -99,7 +99,7 @@ class Server:
         self._emptied = trio.Event()
         self._accepting = trio.CancelScope()
 
-    async def serve(self, doors: Sequence[Endpoint]) -> None:
+    async def serve(self, endpoints: Sequence[Endpoint]) -> None:
         """Serve all listening sockets until cancelled."""
         with closing(self._hangups):
             async with trio.open_nursery() as nursery:
@@ -107,8 +107,8 @@ class Server:
                 nursery.start_soon(self._close_slow)
                 with self._accepting:
                     async with trio.open_nursery() as accepting:
-                        for door in doors:
-                            accepting.start_soon(self._accept, door, nursery)
+                        for endpoint in endpoints:
+                            accepting.start_soon(self._accept, endpoint, nursery)
                 await trio.sleep_forever()
 
     async def _close_slow(self) -> None:
@@ -132,28 +132,28 @@ class Server:
                 self._emptied = trio.Event()
                 await self._emptied.wait()
 
-    async def _accept(self, door: Endpoint, nursery: trio.Nursery) -> None:
+    async def _accept(self, endpoint: Endpoint, nursery: trio.Nursery) -> None:
         places: Counter[str] = Counter()
         while True:
-            sock, place = await _next_client(door.listener)
+            sock, place = await _next_client(endpoint.listener)
             if places.total() >= self._connections_max:
-                _reject(sock, door, f"more than {self._connections_max} connections")
+                _reject(sock, endpoint, f"more than {self._connections_max} connections")
             elif places[place] >= SOURCE_CONNECTIONS_MAX and place not in THIS_HOST:
-                _reject(sock, door, f"more than {SOURCE_CONNECTIONS_MAX} connections from {place}")
-            elif (connection := self._connect(sock, door)) is not None:
+                _reject(sock, endpoint, f"more than {SOURCE_CONNECTIONS_MAX} connections from {place}")
+            elif (connection := self._connect(sock, endpoint)) is not None:
                 places[place] += 1
                 nursery.start_soon(self._serve_one, connection, places, place)
 
-    def _connect(self, sock: socket.socket, door: Endpoint) -> _Connection | None:
+    def _connect(self, sock: socket.socket, endpoint: Endpoint) -> _Connection | None:
         """Register a connection. Returns None if the client is already gone."""
-        context = door.context()
+        context = endpoint.context()
         if context is not None:
             try:
                 sock = context.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
             except OSError:
                 sock.close()
                 return None
-        connection = _Connection(sock, door.handler, self._idle_s, self._hangups)
+        connection = _Connection(sock, endpoint.handler, self._idle_s, self._hangups)
         self._connections.add(connection)
         return connection
 
@@ -193,10 +193,10 @@ async def _next_client(listener: socket.socket) -> tuple[socket.socket, str]:
             return sock, source_of(source[0]) if source else ""
 
 
-def _reject(sock: socket.socket, door: Endpoint, why: str) -> None:
+def _reject(sock: socket.socket, endpoint: Endpoint, why: str) -> None:
     body = f"{why}; close some or try again\n".encode()
     with sock, suppress(OSError):
-        if door.context() is None:
+        if endpoint.context() is None:
             sock.send(render(Response(HTTPStatus.SERVICE_UNAVAILABLE, body, TEXT), time.time(), keep_alive=False))
 
 

@@ -42,13 +42,13 @@ async def serve_api(
     """
     handle = Api(asker, version, more, hooks).handle
     with ExitStack() as stack:
-        doors = [Endpoint(stack.enter_context(unix_listener(socket, *permissions)), handle)]
+        endpoints = [Endpoint(stack.enter_context(unix_listener(socket, *permissions)), handle)]
         if http is not None:
             guard = guarded(handle, access, on_loopback=is_loopback(parse_endpoint(http, None)[0]), hooks=hooks)
-            doors.append(Endpoint(stack.enter_context(tcp_listener(http)), guard, lambda: access().context))
+            endpoints.append(Endpoint(stack.enter_context(tcp_listener(http)), guard, lambda: access().context))
         server = Server()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(server.serve, doors)
+            nursery.start_soon(server.serve, endpoints)
             yield
             await server.drain(DRAIN_S)
             nursery.cancel_scope.cancel()

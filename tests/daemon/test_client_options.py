@@ -39,7 +39,7 @@ async def test_a_token_can_be_given_as_text_and_outranks_the_variable(served, mo
 
     with Client(served.url, token=f"{TOKEN}\n") as client, pickle.loads(pickle.dumps(client)) as copy:
         assert client.status()["peer"] == copy.status()["peer"]
-        assert TOKEN not in repr(client._daemon._door)
+        assert TOKEN not in repr(client._daemon._address)
     async with AsyncClient(served.url, token=TOKEN) as client:
         assert (await client.status())["peer"]["name"] == "h1"
 

@@ -101,16 +101,16 @@ def test_s18_a_release_that_was_given_up_does_not_arrive_when_the_network_is_bac
     make_lab: Callable[..., Lab], tmp_path: Path, how: str
 ) -> None:
     served, client = make_lab(2).hosts
-    token, door = str(secret(tmp_path / "token", TOKEN)), f"{served.address}:6784"
-    served.launch("--http", door, "--http-token-file", token)
-    command = *client.inside, sys.executable, "-c", GIVES_UP, f"http://{door}", token, how
+    token, endpoint = str(secret(tmp_path / "token", TOKEN)), f"{served.address}:6784"
+    served.launch("--http", endpoint, "--http-token-file", token)
+    command = *client.inside, sys.executable, "-c", GIVES_UP, f"http://{endpoint}", token, how
 
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as caller:
         assert caller.stdout.readline() == "connected\n"
         client.part()
         print(file=caller.stdin, flush=True)
         assert caller.stdout.readline() == ("" if how == "killed" else "given up\n")
-        until("nothing is left to send", lambda: not run(*client.inside, "ss", "-Htn", "dst", door).strip(), 10)
+        until("nothing is left to send", lambda: not run(*client.inside, "ss", "-Htn", "dst", endpoint).strip(), 10)
         client.mend()
 
     assert [lease["id"] for lease in served.view("leases")["leases"]] == ["web"]

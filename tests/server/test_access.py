@@ -233,7 +233,7 @@ async def test_a_client_does_not_talk_to_a_daemon_it_cannot_verify(
                 await trio.to_thread.run_sync(blocking.status)
 
 
-async def test_plain_http_at_a_door_with_tls_gets_no_answer(tmp_path: Path, certified: Access) -> None:
+async def test_plain_http_at_an_endpoint_with_tls_gets_no_answer(tmp_path: Path, certified: Access) -> None:
     async with served(tmp_path, certified) as port:
         with pytest.raises((trio.BrokenResourceError, AssertionError)):
             assert b"HTTP/1.1" in await first_line(port, b"")
