@@ -15,7 +15,6 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.waiting import Waiting
 from ringipam.errors import NotReadyError
-from ringipam.features.pods.keeper import knows_documents
 from ringipam.features.pods.requests import ChooseKept, Chosen
 from ringipam.features.pods.stays import SERVICE, Service, Stays, asking_service
 from ringipam.features.pods.tables import best_match, first_pools
@@ -68,12 +67,12 @@ class Choices(Part):
     def _pools(self, verb: FindNamespacePools) -> NamespacePools | None:
         names = best_match(verb.namespace, ((one.match, one.pools) for one in self._stays.namespaces))
         if not names:
-            return NamespacePools(()) if knows_documents(self._peer) else None
+            return NamespacePools(()) if self.knows_documents() else None
         first, pod = first_pools(names, self.shared.plan), f"{verb.namespace}/{verb.pod}"
         if len(first) < len(names) or len(set(first.values())) == len(names) or self._stays.rule(pod) is None:
             return NamespacePools(names)
         kept = [at for at, service in self.pools.kept.items() if service == pod]
-        if not kept and not knows_documents(self._peer):
+        if not kept and not self.knows_documents():
             return None
 
         def rank(name: str) -> tuple[int, bool]:
@@ -115,7 +114,7 @@ class Choices(Part):
 
     def _is_catching_up(self) -> bool:
         """Whether the tables are about to arrive. A host that is cut off goes on with those that it has."""
-        if knows_documents(self._peer) or self.history.fenced:
+        if self.knows_documents() or self.history.fenced:
             return False
         hears_others = self.holders.is_learning and any(map(self.members.reachable, self.members.others()))
         return not self.possession.cluster or bool(self.history.on_hold) or hears_others
@@ -134,7 +133,7 @@ class Choices(Part):
             for source in self.ranges.sources(verb):
                 if self._could_get(address, source):
                     return _claim(labelled, address, source)
-        if not knows_documents(self._peer):
+        if not self.knows_documents():
             return None
         return verb if self._stays.is_full else labelled
 

@@ -15,7 +15,6 @@ from ringipam.api.request import Answer, Verb
 from ringipam.core.peer import Peer
 from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.features.pods.choices import is_by_ring
-from ringipam.features.pods.keeper import knows_documents
 from ringipam.features.pods.requests import ChooseKept, Chosen, NoteKept
 from ringipam.features.pods.tables import KEEP
 from ringipam.host import Host
@@ -47,7 +46,7 @@ class MayKeep:
         if self._plan is not peer.shared.plan:
             self._plan = peer.shared.plan
             self._has_table = any(name.startswith(f"{KEEP}/") for name in peer.shared.contents)
-        return self._has_table or not knows_documents(peer)
+        return self._has_table or not peer.state.knows_documents()
 
 
 class KeepingAsker:

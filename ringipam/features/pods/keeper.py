@@ -32,12 +32,6 @@ from ringipam.model.times import time_text
 UPDATE_MS = 10_000
 
 
-def knows_documents(peer: Peer) -> bool:
-    """Whether this host has compared its documents since its start, or has nobody to compare with."""
-    state = peer.state
-    return state.shared.compared or (bool(peer.cluster) and not state.members.others() and peer.complete)
-
-
 class Keeper(Part):
     def __init__(self, peer: Peer, stays: Stays) -> None:
         super().__init__(peer.state)
@@ -78,7 +72,7 @@ class Keeper(Part):
             self._write({address: Stay(service)})
 
     def _update(self) -> None:
-        if self.history.on_hold or not knows_documents(self._peer):
+        if self.history.on_hold or not self.knows_documents():
             return
         name_older_hosts(self._peer)
         own = [at for at in self._stays.all if self._owns(at)]
