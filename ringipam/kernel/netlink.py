@@ -1,8 +1,8 @@
 """Sends requests to the network of the kernel, and reads its answers: see netlink(7) and rtnetlink(7).
 
 Setting up links, namespaces and addresses is left to pyroute2, through `Netlink.pyroute2`. Routes in bulk, and all that
-the daemon does on its event loop, use the messages of this file, so the daemon never imports pyroute2. Medians of
-`python -m benchmarks.netlink` on 2 cores:
+the daemon does on its event loop, use the messages of this file. The daemon imports pyroute2 only when it enters or
+looks for the namespace of a container (namespaces.py). Medians of `python -m benchmarks.netlink` on 2 cores:
 
                             pyroute2   this file
     listing 1,000 routes      64 ms      5.9 ms
