@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from itertools import islice
 from mmap import ACCESS_READ, mmap
 from pathlib import Path
@@ -19,12 +19,9 @@ from ringipam.core.wire.leases import PastLease
 from ringipam.model.address import address_text
 from ringipam.model.lease import Lease
 from ringipam.model.times import time_text
+from ringipam.node import retention
 
 DIRECTORY = "past"
-KEPT_DAYS = 30
-FILE_SIZE_MAX = 32 << 20
-SIZE_MAX = 256 << 20
-"""The size of all files. If hosts start and stop containers all the time, less than 30 days fit."""
 FOUND_MAX = 100
 FIELDS = 6
 FLUSH_S = 1.0
@@ -50,19 +47,12 @@ class PastLeases:
     def _open(self, now: datetime) -> BinaryIO:
         """Return the current file. There is a new one after each start, each day, and when the current one is large."""
         day = f"{now:%Y-%m-%d}"
-        if self._file is None or day != self._day or self._file.tell() >= FILE_SIZE_MAX:
+        if self._file is None or day != self._day or self._file.tell() >= retention.FILE_SIZE_MAX:
             self.close()
             self._directory.mkdir(mode=0o700, exist_ok=True)
-            self._delete_old(f"{now - timedelta(days=KEPT_DAYS):%Y-%m-%d}")
+            retention.delete_old(((path.stem.partition("T")[0], path) for path in self._newest_first()), now)
             self._file, self._day = (self._directory / f"{now:%Y-%m-%dT%H%M%S}.tsv").open("ab"), day
         return self._file
-
-    def _delete_old(self, oldest: str) -> None:
-        size = FILE_SIZE_MAX  # of the next file
-        for path in self._newest_first():
-            size += path.stat().st_size
-            if path.stem < oldest or size > SIZE_MAX:
-                path.unlink()
 
     def close(self) -> None:
         with suppress(OSError):

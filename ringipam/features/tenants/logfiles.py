@@ -10,19 +10,16 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
 import trio
 
 from ringipam.model.counts import count_text
+from ringipam.node import retention
 
 DIRECTORY = "audit"
-KEPT_DAYS = 30
-FILE_SIZE_MAX = 32 << 20
-SIZE_MAX = 256 << 20
-"""The size of all files. If requests come all the time, less than 30 days fit."""
 FLUSH_S = 1.0
 WAITING_MAX = 1_000
 PAGE_LINES, PAGE_SIZE = 1_000, 4 << 20
@@ -85,7 +82,8 @@ class LogFiles:
 
     def _append(self, data: bytes) -> None:
         file = self._file
-        if file is None or file.day != self._day or self._size + len(data) > FILE_SIZE_MAX or not file.path.exists():
+        is_full = self._size + len(data) > retention.FILE_SIZE_MAX
+        if file is None or file.day != self._day or is_full or not file.path.exists():
             file = self._begin_file()
         with open(file.path, "ab") as out:
             out.truncate(self._size)  # a full disk may have left half a line
@@ -97,11 +95,7 @@ class LogFiles:
         self._directory.mkdir(mode=0o700, exist_ok=True)
         files = self._files()
         number = max((file.number for file in (*files, self._file) if file is not None), default=0) + 1
-        oldest, size = f"{datetime.now(UTC) - timedelta(days=KEPT_DAYS):%Y-%m-%d}", FILE_SIZE_MAX  # of the new file
-        for file in reversed(files):
-            size += file.path.stat().st_size
-            if file.day < oldest or size > SIZE_MAX:
-                file.path.unlink()
+        retention.delete_old(((file.day, file.path) for file in reversed(files)), datetime.now(UTC))
         path = self._directory / f"{number:06}-{self._day}.jsonl"
         path.touch(0o600)
         self._file, self._size = File(number, self._day, path), 0

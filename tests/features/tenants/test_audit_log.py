@@ -15,10 +15,10 @@ import pytest
 import trio
 from tenant_daemons import SHARED, Served, until
 
-from ringipam.features.tenants import logfiles
 from ringipam.features.tenants.audit import Audit
 from ringipam.features.tenants.logfiles import LogFiles, Position
 from ringipam.features.tenants.requests import ShowAudit
+from ringipam.node import retention
 from ringipam.server.api import Api
 from ringipam.server.callers import Hooks
 from ringipam.server.http import Request
@@ -160,8 +160,8 @@ def add(files, at, text=""):
 
 
 async def test_old_files_are_deleted_and_the_size_is_limited(tmp_path, monkeypatch):
-    monkeypatch.setattr(logfiles, "FILE_SIZE_MAX", 1_000)
-    monkeypatch.setattr(logfiles, "SIZE_MAX", 3_000)
+    monkeypatch.setattr(retention, "FILE_SIZE_MAX", 1_000)
+    monkeypatch.setattr(retention, "SIZE_MAX", 3_000)
     files, today = LogFiles(tmp_path), f"{datetime.now(UTC):%Y-%m-%d}"
 
     add(files, "2020-01-01T00:00:00Z")
