@@ -73,7 +73,7 @@ class RemovalReport(Report):
     unreachable: list[str] | UnsetType = UNSET
 
 
-@served("DELETE /v1/peers/{peer}", "remove", "admin", method=False)
+@served("DELETE /v1/peers/{peer}", "remove", "admin", once=True, method=False)
 class RemovePeers(Request[RemovalReport], frozen=True):
     """Remove hosts that are switched off for good, and take over their addresses. Separate names with commas."""
 

@@ -250,7 +250,7 @@ def _lookup(options: Namespace) -> int:
 
 def _number(text: str) -> str:
     """An empty number, as from a variable that is not set, would release any lease of the holder."""
-    if not re.fullmatch(r"\S{1,64}", text.strip()) or text.strip() in ("null", "None"):
+    if not re.fullmatch(r"\S{1,64}", text.strip()) or text.strip() in ("null", "None") or as_address(text):
         raise argparse.ArgumentTypeError(f"not the number of a lease, which --json shows as `lease`: {text[:80]!r}")
     return text.strip()
 
@@ -273,6 +273,11 @@ def _release(options: Namespace) -> None:
     holder = _holder(options)
     if options.address is None and options.lease is None and is_gateway_id(holder):
         _check_one_gateway(with_helpers(client(options).lookup(holder)))
+    if options.lease is not None:
+        from ringipam.core.holders.release_rules import check_not_lent
+
+        # The daemon takes a release by number as proof that an engine has given its block up (safety.md S42).
+        check_not_lent(lease for lease in with_helpers(client(options).lookup(holder)) if lease.lease == options.lease)
     try:
         released = with_helpers(client(options).release(holder, options.address, options.lease))
     except NotFoundError as error:
@@ -289,6 +294,10 @@ def _not_released(options: Namespace, holder: str, refusal: NotFoundError) -> No
         is_address = options.address in (None, str(lease.address)) or not options.if_needed
         return is_address and options.lease in (None, lease.lease)
 
+    for lease in with_helpers(client(options).leases()) if options.lease else ():
+        if lease.lease == options.lease:
+            text = f"the lease {lease.lease} is {lease.interface} of {lease.id}: check the id and address"
+            return NotFoundError(text)
     hint = address_as_id(options, holder) or _elsewhere(options, holder, is_meant) or short_id(options, holder)
     if hint := hint or (name_as_id(options, holder) if options.address is None else ""):
         return NotFoundError(hint)

@@ -6,7 +6,7 @@ from argparse import Namespace
 from contextlib import suppress
 from typing import Any
 
-from ringipam.errors import RingIpamError
+from ringipam.errors import ForbiddenError, RequestError, RingIpamError
 from ringipam.features import FEATURES
 from ringipam.model.address import parse_listed
 from ringipam.model.lease import Lease, with_helpers
@@ -36,7 +36,7 @@ def leased_names(options: Namespace, *, own: bool) -> dict[str, str]:
 
 def lease_of_name(options: Namespace, name: str) -> list[Lease]:
     """The lease that has a name from a pattern, on any host. There are several if its address is in doubt."""
-    with suppress(RingIpamError):  # an earlier release does not know the request, and a tenant may not ask
+    with suppress(RequestError, ForbiddenError):  # an earlier release does not know the request; a tenant may not ask
         found = client(options).leased_names(name=name)["names"] if "names" in FEATURES else []
         return with_helpers(Lease.from_json(one["lease"]) for one in found)
     return []

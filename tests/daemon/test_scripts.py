@@ -21,6 +21,7 @@ from support.repeating import twice
 
 from ringipam import Client
 from ringipam.cli import build_parser, main
+from ringipam.model.lease import RETURNED_BY
 from ringipam.version import release
 
 pytestmark = pytest.mark.feature("machines", "virtual", "names", "tenants", "networks", "retiring", "importing", "pods")
@@ -86,8 +87,8 @@ REPEATED_ELSEWHERE = {
     "podman remove": "features/podman/test_podman_networks.py",
     "dns connect-docker": "features/dns/test_dns_with_docker.py",
     "dns disconnect-docker": "features/dns/test_dns_with_docker.py",
-    "setup": "features/setup",
-    "uninstall": "features/setup",
+    "setup": "features/setup/test_setup_on_hosts.py",
+    "uninstall": "features/setup/test_setup_on_hosts.py",
 }
 """These need further hosts, interfaces or an engine. So the tests that have these run them twice."""
 NOT_REPEATABLE = {"allocate _", "rejoin", "backup"}
@@ -195,7 +196,9 @@ def test_each_command_is_repeated_or_is_named_in_the_manual_as_not_repeatable() 
     page = (TESTS.parent / "docs/scripts.md").read_text().partition("## What cannot be repeated")[2]
 
     assert commands - repeated - REPEATED_ELSEWHERE.keys() - NOT_REPEATABLE - CHANGE_NOTHING == set()
-    assert all((TESTS / path).exists() for path in REPEATED_ELSEWHERE.values())
+    for name, path in REPEATED_ELSEWHERE.items():
+        lines = (TESTS / path).read_text().splitlines()
+        assert any(f'"{name.split()[-1]}"' in line and re.search("twice|changed|again", line) for line in lines), name
     assert set(re.findall(r"^\| `(.*?)`", page.partition("\n## ")[0], re.MULTILINE)) == NOT_REPEATABLE
 
 
@@ -216,12 +219,20 @@ def test_a_repetition_still_fails_without_the_option(h1: Shell) -> None:
 
 def test_if_needed_hides_no_other_error(h1: Shell, h2: Shell) -> None:
     lease = json.loads(h2("allocate", "db", "--json"))
+    own = json.loads(h1("allocate", "here", "--json"))["lease"]
+    lent = json.loads(h1("allocate", "engine", "--block", "28", "--label", f"{RETURNED_BY}=give it up", "--json"))[
+        "lease"
+    ]
     h1("token", "add", "reader", "--role", "read")
     for words, cause in (
         ("release db", "on h2"),
         (f"release db --lease {lease['lease']}", "on h2"),
         (f"release db {lease['address']}", "on h2"),
         (f"release {lease['address']}", "is an address, not an id"),
+        (f"release typo --lease {own}", "of here: check the id"),
+        (f"release here 10.32.9.9 --lease {own}", "of here: check the id"),
+        (f"release engine --lease {lent}", "first run `give it up`"),
+        ("network remove vms", "is a pool"),
         ("range add 10.32.0.0/17 --yes", "overlaps"),
         ("machine detach none 10.32.0.9", "there is no machine"),
         ("token add reader --role admin", "exists with the role read"),
@@ -231,6 +242,12 @@ def test_if_needed_hides_no_other_error(h1: Shell, h2: Shell) -> None:
     assert h2("lookup", "db").strip() == f"{lease['address']}/16"
 
 
+def test_a_host_that_has_not_found_its_ring_calls_nothing_done(tmp_path: Path, capsys) -> None:
+    with running(tmp_path, "h1", "--init", "observer", f"127.0.0.1:{free_port()}") as (daemon, _):
+        for words in "release db", "release --user bob", "machine remove m1", "conflicts resolve 10.32.0.9 --yes":
+            assert Shell(capsys, daemon).error(*words.split(), "--if-needed")["code"] == "not_ready"
+
+
 def test_a_release_with_the_number_spares_the_next_lease_of_the_id(h1: Shell) -> None:
     old = json.loads(h1("allocate", "vm", "--json"))["lease"]
     release = "release", "vm", "--lease", old, "--if-needed"
@@ -238,7 +255,7 @@ def test_a_release_with_the_number_spares_the_next_lease_of_the_id(h1: Shell) ->
     new = h1("allocate", "vm")
 
     assert json.loads(h1(*release, "--json")) == {"changed": False}
-    for unset in "", " ", "null":
+    for unset in "", " ", "null", "10.32.0.1":
         h1("release", "vm", "--lease", unset, status=2)
     assert h1("lookup", "vm") == new
 
@@ -270,7 +287,8 @@ def test_an_error_is_one_object_with_the_code_and_details_of_http(h1: Shell, tmp
     assert h1.error("lookup", "nobody")["code"] == "not_found"
     for words in "claim c1", "leave", "remove-peer", "nonsense":
         assert h1.error(*words.split(), status=2)["code"] == "bad_request"
-    assert Shell(capsys, None).error("status", "--socket", str(tmp_path / "none"), status=3)["code"] == "unreachable"
+    for words in ["status"], ["why", "web-42"]:
+        assert Shell(capsys, None).error(*words, "--socket", str(tmp_path / "none"), status=3)["code"] == "unreachable"
 
 
 def test_lookup_and_why_take_a_leased_name_on_any_host(h1: Shell, h2: Shell) -> None:

@@ -151,18 +151,19 @@ def test_a_release_ends_only_the_leases_that_it_means(ring: Ring) -> None:
     successor, other = ring.lease(id="web"), ring.lease(id="web", subnet="10.34.0.0/24")
     ring.lease(id="engine", block=28, labels={RETURNED_BY: "ringipam podman remove engine"})
 
-    *results, empty, lent = ring.run(
+    *results, empty, null, lent = ring.run(
         task("lease", id="web", number=ended["lease"], state="absent"),
         task("lease", id="web", pool="gone", state="absent"),
         *four_times("lease", id="web", address=other["address"], state="absent"),
         task("lease", id="web", number="", state="absent"),
+        task("lease", id="web", number=None, state="absent"),
         task("lease", id="engine", state="absent"),
     )
 
     assert changed(results) == [False, False, *ONCE]
     assert results[3]["released"] == [other]
     assert list(results[3]["diff"]["before"]) == [f"{other['address']}/24"]
-    assert empty["msg"] == "number is empty"
+    assert empty["msg"] == null["msg"] == "number is empty"
     assert "first run `ringipam podman remove engine`" in lent["msg"]
     assert (ring.held("web"), len(ring.held("engine"))) == ([successor], 1)
 

@@ -113,6 +113,8 @@ class FakeNode:
                 leases = [lease.as_json() for lease in self.leases.values()]
                 to = None if dry_run else "host1.77c1"
                 return {"from": "host1.3f9a", "to": to, "leases": leases, "becomes": "kept", **NEXT}
+            case _ if type(verb).__name__ == "ReadSets":  # `lookup` asks for leased names, if that feature is there
+                raise RequestError("this node has no names")
 
     def _allocate(self, verb: Allocate) -> Leased:
         subnet = verb.subnet or RANGE

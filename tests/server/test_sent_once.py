@@ -1,6 +1,7 @@
 """No client, and no command, repeats a request that is marked `once` when its answer is lost."""
 
 import json
+import re
 import socket
 import threading
 from contextlib import contextmanager
@@ -19,6 +20,8 @@ CALLS = {
     "resolve": (lambda client: client.resolve("10.32.0.9"), "conflicts resolve 10.32.0.9 --yes"),
     "remove_names": (lambda client: client.remove_names("web"), "names remove web"),
     "remove_network": (lambda client: client.remove_network("shop"), "network remove shop"),
+    "remove": (lambda client: client.remove_peers("h3", off=True), "remove-peer h3 --off --yes --force"),
+    "remove_machine": (lambda client: client.remove_machine("m1"), "machine remove m1"),
     "forget_kept": (lambda client: client.forget_kept("shop/db"), "kept forget shop/db"),
     "add_token": (lambda client: client.add_token("ci", "read"), "token add ci --role read"),
 }
@@ -33,6 +36,8 @@ ANSWER = {
     "plan": {},
     "state": "ready",
     "peer": {"name": "h1", "uid": "1"},
+    "hosts": [],
+    "would_remove": [],
     "from": "h1.1",
     "becomes": "",
     "next": "",
@@ -50,7 +55,7 @@ def losing_answers(path, operation):
     def answer(connection):
         with connection:
             while request := connection.recv(65_536):
-                if request.startswith(start) and b'"dry_run":true' not in request:
+                if request.startswith(start) and not re.search(rb'dry_run(":|=)true', request):
                     lost.append(request)
                     return
                 connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))

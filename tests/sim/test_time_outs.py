@@ -103,7 +103,7 @@ def test_a_search_that_never_ends_excuses_no_long_time_out(monkeypatch: pytest.M
         return heard(self, near, bridged, {}, *more, **named)
 
     monkeypatch.setattr(UnleasedAddresses, "heard", deaf)
-    leased(answer(world, "h1", Allocate("c0", None, 5_000)))  # this address was searched for in advance
+    ten_at_once(world, 1_000)  # h1 gets free addresses, whose search never ends
 
     with pytest.raises(Violation, match=r"NoSpaceIsTrue.*still checks"):
-        answer(world, "h1", Allocate("c1", None, 5_000))
+        answer(world, "h1", Allocate("late", None, 5_000))

@@ -96,7 +96,8 @@ class Resolutions(Part):
         if not doubtful.size and carried:
             raise NotFoundError(NOT_OWNED)
         if not doubtful.size:
-            raise NotFoundError("nothing is in doubt there: see `ringipam conflicts`", already_done=True)
+            text = "nothing is in doubt there: see `ringipam conflicts`"
+            raise NotFoundError(text, already_done=self.knows_documents())
         if objection := next(filter(None, (self._objection(Range(*piece)) for piece in doubtful)), ""):
             raise RequestError(objection)
         if verb.take:

@@ -160,7 +160,9 @@ class Lasting(Part):
                 raise claimed_elsewhere(one, where)
         released = [lease for lease in self.register.of_all(verb.id, held=False) if matches(lease, verb)]
         if not (held or released):
-            raise NotReadyError(NOT_COMPARED) if self._confirmations.rules.may_lack_leases() else no_such_lease(verb)
+            if self._confirmations.rules.may_lack_leases():
+                raise NotReadyError(NOT_COMPARED)
+            raise no_such_lease(verb, may_come_back=not self.possession.complete())
 
         def done(error: RingIpamError | None) -> None:
             ended = LeaseList(tuple(map(as_claimed, held))) if held else no_such_lease(verb)

@@ -77,7 +77,7 @@ class Releases(Part):
             self._lasting.release(request, verb)
             return
         if not (leases or rivals):
-            raise no_such_lease(verb, may_come_back=self.history.unconfirmed or self.history.recovering)
+            raise no_such_lease(verb, may_come_back=self.holders.is_recovering() or not self.possession.complete())
         if verb.lease is None:
             check_not_lent(leases)
         check_not_in_tunnel(leases)

@@ -107,7 +107,7 @@ class AssociateMachine(Request[None], frozen=True):
         return not self.on
 
 
-@served("DELETE /v1/machines/{machine}", "remove_machine", "admin")
+@served("DELETE /v1/machines/{machine}", "remove_machine", "admin", once=True)
 class RemoveMachine(Request[None], frozen=True):
     """Release the addresses of a machine, and forget it. Switch it off first."""
 

@@ -37,14 +37,9 @@ class Catalogue:
     def _name_at(self, address: int) -> str:
         return next(filter(None, (one.name_at(address) for one in self.sets.values())), "")
 
-    @property
-    def is_known(self) -> bool:
-        """Whether this host has compared its documents since its start, or has nobody to compare with."""
-        return self._state.knows_documents()
-
     def missing(self, text: str, **details: object) -> RingIpamError:
         """Return the error for a set or name that this host does not know."""
-        if self.is_known or not self._state.members.others():
+        if self._state.knows_documents() or not self._state.members.others():
             return NotFoundError(f"{text}: `ringipam names list` shows all sets", **details)
         return NotReadyError(f"{text}, but this host has not heard the other hosts since its start: try again")
 

@@ -69,7 +69,7 @@ class Changes(Part):
         command = _Command(request, verb)
         if self.history.fenced or self.members.me.standing is not Standing.MEMBER:
             raise NotReadyError("this host is fenced, leaving or removed: run the command on another host")
-        if self._catalogue.is_known or not self.members.others():
+        if self.knows_documents() or not self.members.others():
             self._next_version(command)  # what this host can refuse by itself is refused at once
         self._commands.add(request, command, verb.timeout_ms)
         self._confirm(command)
@@ -141,7 +141,7 @@ class Changes(Part):
             self._fail(command, NotReadyError(f"all hosts must confirm this: {found._replace(changed=()).reason()}"))
         elif differing := found.changed + found.different:
             self._pause(command, f"the sets of names are not the same on {names_text(differing)}")
-        elif not self._catalogue.is_known:  # it may not know all members
+        elif not self.knows_documents():  # it may not know all members
             self._pause(command, "this host has not heard the other hosts since its start")
         elif isinstance(command.verb, RemoveNames) and (one := self._catalogue.sets.get(command.verb.set_)):
             self._survey(command, one)

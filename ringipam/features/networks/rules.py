@@ -121,6 +121,8 @@ class NetworkTables(Part):
         check_may_change(self)
         known = self._networks.subnets
         if name not in known:
+            if name in self.pools.all:
+                raise NotFoundError(f"{name} is a pool, not a network: `ringipam apply` removes pools")
             text = f"there is no network {name}: see `ringipam network list`"
             raise NotFoundError(text, already_done=self.knows_documents())
         return report(self, name, known[name])

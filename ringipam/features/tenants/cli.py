@@ -114,7 +114,8 @@ def _id_meant(daemon: Client, text: str, *, confirmed: bool) -> str:
     from ringipam.features.tenants.tokens import ID, without_secrets
 
     known = daemon.tokens()["tokens"]
-    ids = [one["id"] for one in known if one["id"] == text] or [one["id"] for one in known if one["name"] == text]
+    named = [one for one in known if one["id"] == text] or [one for one in known if one["name"] == text]
+    ids = [one["id"] for one in named if not one["expired"]] or [one["id"] for one in named]
     if not ids and (re.fullmatch(ID, text) or without_secrets(text) != text):
         return text  # it may be revoked already, and the daemon explains a whole token
     if not ids and confirmed:

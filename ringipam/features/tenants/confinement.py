@@ -35,7 +35,7 @@ from ringipam.api.views import ShowUsage, UsageReport
 from ringipam.core.holders.book import no_such_lease
 from ringipam.errors import ForbiddenError, NotFoundError, OutOfRangeError, RequestError, RingIpamError
 from ringipam.model.address import Cidr, Range, address_text, enclosing
-from ringipam.model.lease import ANONYMOUS, ID_LENGTH_MAX, STATIC, Lease, lasting_class
+from ringipam.model.lease import ANONYMOUS, ID_LENGTH_MAX, STATIC, Lease, LeaseFilter, lasting_class
 from ringipam.model.plan import Pool
 from ringipam.server.routes import Asker, Route
 
@@ -228,7 +228,8 @@ class TenantAsker:
             with suppress(NotFoundError):
                 released += (await self._ask(one)).leases
         if not released:
-            raise no_such_lease(verb)
+            own = await self._ask(Leases(own=True, where=LeaseFilter(id=verb.id)))  # only this form says `recovering`
+            raise no_such_lease(verb, may_come_back=own.recovering)
         return LeaseList(tuple(released))
 
     async def _list(self, verb: Leases) -> LeaseList:

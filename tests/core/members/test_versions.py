@@ -4,15 +4,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 from support.solo import Solo
 
+from ringipam.api.cluster import Prime
 from ringipam.api.views import ShowPeers, ShowStatus
 from ringipam.core.events import Close, Effect, LinkUp, Log, NotUnderstood, Received, Send
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Hello, Refused
 from ringipam.errors import PeerError
+from sim.world.cluster import World
+from sim.world.releases import ARCHIVES, released
 
 PEER = "h2.00000000bbbb"
 NEW = PROTOCOL_MAX + 1
@@ -130,3 +134,28 @@ def test_hosts_that_are_linked_and_have_no_ring_yet_are_shown() -> None:
 
     assert isinstance(shown, dict)
     assert [(peer["name"], peer["state"]) for peer in shown["peers"]] == [("h2", "alive")]
+
+
+def releases_seen_by_h1(*, older: str = "", unlinked: str = "") -> dict[str, tuple[str, bool]]:
+    core = released(ARCHIVES["0.4"]) if older else None
+    world = World(released=core, start=False)
+    for name, host in world.hosts.items():
+        host.core = core if name == older else None
+        host.settings = replace(host.settings, release="" if name == older else "0.5.7")
+        host.start()
+    world.ask("h1", Prime(10_000))
+    world.run_for(10_000)
+    if unlinked:
+        world.network.cut_between(["h1"], [unlinked])
+        world.run_for(60_000)
+    request = world.ask("h1", ShowPeers())
+    world.run_for(100)
+    return {peer["name"]: (peer["release"], peer["linked"]) for peer in request.answer["peers"]}
+
+
+def test_peers_names_the_release_of_a_host_of_0_4() -> None:
+    assert releases_seen_by_h1(older="h3") == {"h2": ("0.5.7", True), "h3": ("0.4", True)}
+
+
+def test_peers_names_the_release_of_a_host_without_a_link() -> None:
+    assert releases_seen_by_h1(unlinked="h3") == {"h2": ("0.5.7", True), "h3": ("0.5.7", False)}

@@ -20,9 +20,9 @@ SILENCE_S = 60.0
 class DaemonError(Exception):
     """`code` is that of the HTTP API, or None if the API has not answered."""
 
-    def __init__(self, message: str, code: str | None = None) -> None:
+    def __init__(self, message: str, code: str | None = None, *, already_done: bool = False) -> None:
         super().__init__(message)
-        self.code = code
+        self.code, self.already_done = code, already_done
 
 
 class _Connection(HTTPConnection):
@@ -63,7 +63,8 @@ class Daemon:
         except ValueError:
             raise DaemonError(f"{self._socket} has answered {response.status}: {text.strip()[:200]}") from None
         if response.status >= 400:
-            raise DaemonError(answer["error"]["message"], answer["error"]["code"])
+            refusal = answer["error"]
+            raise DaemonError(refusal["message"], refusal["code"], already_done=refusal.get("already_done", False))
         return answer
 
     def command(self, *words: str, stdin: str = "") -> Any:

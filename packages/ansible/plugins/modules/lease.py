@@ -45,8 +45,9 @@ options:
   number:
     description:
       - With O(state=absent), release only the lease with this number, which RV(number) has returned.
-      - Give it if O(id) may have got a new lease since, which must stay.
+      - Give it if O(id) may have got a new lease since, which must stay. An empty or null number is refused.
     type: str
+    default: any
   description:
     description: A note for people. An empty text removes the note.
     type: str
@@ -112,7 +113,7 @@ OPTIONS = {
     "subnet": {"type": "str"},
     "block": {"type": "int"},
     "address": {"type": "str"},
-    "number": {"type": "str"},
+    "number": {"type": "str", "default": "any"},
     "description": {"type": "str"},
     "labels": {"type": "dict"},
     "timeout": {"type": "float", "default": 30},
@@ -124,18 +125,22 @@ POOL_LOOKS = 20
 Json = dict[str, Any]
 
 
-def lease(daemon: Daemon, wanted: Json, is_check: bool) -> Json:
+def manage(daemon: Daemon, wanted: Json, is_check: bool) -> Json:
     _check(wanted)
+    wanted = {**wanted, "number": None if wanted["number"] == "any" else wanted["number"]}
+    if wanted["state"] == "absent":
+        _await_certainty(daemon, wanted)
     held = daemon.ask("GET", "leases", id=wanted["id"])["leases"]
     if not (wanted["address"] or wanted["number"]):  # an id alone never means a device that another host has claimed
         host = daemon.ask("GET", "status")["peer"]["name"]
-        held = [one for one in held if one["class"] != "static" or one["host"] == host]
+        held = [lease for lease in held if lease["class"] != "static" or lease["host"] == host]
     return (_present if wanted["state"] == "present" else _absent)(daemon, wanted, held, is_check)
 
 
 def _check(wanted: Json) -> None:
     for name in "id", "pool", "subnet", "address", "number":
-        if wanted[name] == "":  # it would widen a release to all leases of the id
+        # It would widen a release to all leases of the id.
+        if wanted[name] == "" or (name == "number" and wanted[name] in (None, "None")):
             raise DaemonError(f"{name} is empty", "bad_request")
     for name, parse in ("subnet", ip_network), ("address", ip_interface):
         try:
@@ -146,10 +151,26 @@ def _check(wanted: Json) -> None:
         return
     if wanted["id"] == "_":
         raise DaemonError("the id _ would get a new address in every run: choose another id", "bad_request")
-    if wanted["number"]:
+    if wanted["number"] != "any":
         raise DaemonError("number is only for state: absent", "bad_request")
     if wanted["address"] and "/" not in wanted["address"]:
         raise DaemonError("address needs its prefix length, as in 10.32.0.77/12", "bad_request")
+
+
+def _await_certainty(daemon: Daemon, wanted: Json) -> None:
+    """Wait until the host knows its leases. A release of a number that no lease has tells that, and ends nothing."""
+    due = time.monotonic() + wanted["timeout"]
+    while True:
+        try:
+            daemon.ask("DELETE", "leases", wanted["id"], lease="0")
+        except DaemonError as error:
+            if error.code == "not_found" and error.already_done:
+                return
+            if error.code not in ("not_found", "not_ready"):
+                raise
+        if time.monotonic() >= due:
+            raise DaemonError("this host does not know its leases yet: see `ringipam status`", "not_ready")
+        time.sleep(PAUSE_S)
 
 
 def _present(daemon: Daemon, wanted: Json, held: list[Json], is_check: bool) -> Json:
@@ -159,7 +180,7 @@ def _present(daemon: Daemon, wanted: Json, held: list[Json], is_check: bool) -> 
         found, after = before, _foreseen(wanted, before)
     else:
         found = _request(daemon, wanted)
-        before, after = next((one for one in held if one["lease"] == found["lease"]), None), _shown(found)
+        before, after = next((lease for lease in held if lease["lease"] == found["lease"]), None), _shown(found)
     guest = None
     if found and found["class"] != "block":
         guest = daemon.ask("GET", "guest", id=found["id"], address=found["address"])
@@ -189,16 +210,16 @@ def _request(daemon: Daemon, wanted: Json) -> Any:
 def _is_answer(daemon: Daemon, wanted: Json, pool: str | None) -> Callable[[Json], bool]:
     """Return a test of whether the daemon would answer the request with a lease that exists."""
     if wanted["address"] or wanted["block"] is not None:
-        return lambda one: _fits(one, wanted, pool)
+        return lambda lease: _fits(lease, wanted, pool)
     if wanted["pool"]:
-        return lambda one: one["class"] != "block" and _fits(one, wanted, pool)
+        return lambda lease: lease["class"] != "block" and _fits(lease, wanted, pool)
     if wanted["subnet"]:
         subnets = [wanted["subnet"]]
     else:
         status = daemon.ask("GET", "status")
         subnets = status["subnet"].split()
-        subnets += [one["range"] for one in status["ranges"] if one.get("state") == "draining"]
-    return lambda one: one["class"] != "block" and ip_network(one["subnet"]) in map(ip_network, subnets)
+        subnets += [lease["range"] for lease in status["ranges"] if lease.get("state") == "draining"]
+    return lambda lease: lease["class"] != "block" and ip_network(lease["subnet"]) in map(ip_network, subnets)
 
 
 def _foreseen(wanted: Json, before: Json | None) -> Json:
@@ -220,21 +241,21 @@ def _absent(daemon: Daemon, wanted: Json, held: list[Json], is_check: bool) -> J
     pool = _pool(daemon, wanted["pool"], 1) if wanted["pool"] and held else None
     if wanted["pool"] and held and not pool:
         daemon.warn(f"there is no pool {wanted['pool']}, so {wanted['id']} keeps {', '.join(map(_cidr, held))}")
-    ending = [one for one in held if _fits(one, wanted, pool)]
-    for one in ending:
+    ending = [lease for lease in held if _fits(lease, wanted, pool)]
+    for lease in ending:
         # The daemon takes a release by number as proof that the engine has given the block up (safety.md S42).
-        if command := one["labels"].get("ringipam.returned-by"):
-            message = f"a container engine issues the addresses of {_cidr(one)} by itself: first run `{command}`"
+        if command := lease["labels"].get("ringipam.returned-by"):
+            message = f"a container engine issues the addresses of {_cidr(lease)} by itself: first run `{command}`"
             raise DaemonError(message, "bad_request")
-    released = ending if is_check else [one for one in ending if _release(daemon, one)]
-    before = {_cidr(one): _shown(one) for one in released}
+    released = ending if is_check else [lease for lease in ending if _release(daemon, lease)]
+    before = {_cidr(lease): _shown(lease) for lease in released}
     return {"changed": bool(released), "released": released, "diff": {"before": before, "after": {}}}
 
 
-def _release(daemon: Daemon, one: Json) -> bool:
+def _release(daemon: Daemon, lease: Json) -> bool:
     """Return False if somebody else was faster."""
     try:
-        daemon.ask("DELETE", "leases", one["id"], one["address"], lease=one["lease"])
+        daemon.ask("DELETE", "leases", lease["id"], lease["address"], lease=lease["lease"])
     except DaemonError as error:
         if error.code != "not_found":
             raise
@@ -242,14 +263,14 @@ def _release(daemon: Daemon, one: Json) -> bool:
     return True
 
 
-def _fits(one: Json, wanted: Json, pool: str | None) -> bool:
-    address = ip_address(one["address"])
+def _fits(lease: Json, wanted: Json, pool: str | None) -> bool:
+    address = ip_address(lease["address"])
     return (
-        wanted["number"] in (None, one["lease"])
+        wanted["number"] in (None, lease["lease"])
         and (not wanted["address"] or address == ip_interface(wanted["address"]).ip)
         and (not wanted["subnet"] or address in ip_network(wanted["subnet"]))
         and (not wanted["pool"] or (pool is not None and address in ip_network(pool)))
-        and (wanted["block"] is None or (one["class"], one["prefix_len"]) == ("block", wanted["block"]))
+        and (wanted["block"] is None or (lease["class"], lease["prefix_len"]) == ("block", wanted["block"]))
     )
 
 
@@ -262,17 +283,17 @@ def _pool(daemon: Daemon, name: str, looks: int) -> str | None:
     return None
 
 
-def _cidr(one: Json) -> str:
-    return f"{one['address']}/{one['prefix_len']}"
+def _cidr(lease: Json) -> str:
+    return f"{lease['address']}/{lease['prefix_len']}"
 
 
-def _shown(one: Json | None) -> Json:
+def _shown(lease: Json | None) -> Json:
     """Return the parts of a lease that a task can change."""
-    if one is None:
+    if lease is None:
         return {}
-    shown = {"id": one["id"], "address": _cidr(one), "class": one["class"], "number": one["lease"]}
-    return {**shown, "description": note} if (note := one["labels"].get("description")) else shown
+    shown = {"id": lease["id"], "address": _cidr(lease), "class": lease["class"], "number": lease["lease"]}
+    return {**shown, "description": note} if (note := lease["labels"].get("description")) else shown
 
 
 if __name__ == "__main__":
-    run(lease, OPTIONS, mutually_exclusive=[("pool", "subnet", "address"), ("block", "address")])
+    run(manage, OPTIONS, mutually_exclusive=[("pool", "subnet", "address"), ("block", "address")])
