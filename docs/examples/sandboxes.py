@@ -6,8 +6,9 @@ $ curl -X PUT localhost:8000/sandboxes/a
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Annotated
 
-from fastapi import FastAPI, Request
+from fastapi import FastAPI, Query, Request
 from fastapi.responses import JSONResponse
 
 from ringipam import AsyncClient, Lease, RingIpamError
@@ -40,7 +41,7 @@ async def network(name: str, request: Request) -> GuestDict:
 
 
 @app.delete("/sandboxes/{name}", status_code=204)
-async def delete(name: str, lease: str, request: Request) -> None:
+async def delete(name: str, lease: Annotated[str, Query(min_length=1)], request: Request) -> None:
     """Release the address of a sandbox that has ended. With `?lease=`, a late request cannot free a newer lease."""
     await request.state.ipam.release(f"sandbox-{name}", lease=lease)
 

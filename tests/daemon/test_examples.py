@@ -100,6 +100,7 @@ def test_the_web_service_allocates_releases_and_passes_on_refusals(client: Clien
         assert {"LeaseDict", "GuestDict"} <= ask(port, "GET", "/openapi.json")[1]["components"]["schemas"].keys()
         assert ask(port, "PUT", "/sandboxes/a") == (200, made)
         assert ask(port, "PUT", "/sandboxes/a%20b")[0] == 400
+        assert ask(port, "DELETE", "/sandboxes/a?lease=")[0] == 422
         assert ask(port, "DELETE", f"/sandboxes/a?lease={made['lease']}") == (204, None)
         assert client.lookup("sandbox-a") == []
         assert ask(port, "DELETE", f"/sandboxes/a?lease={made['lease']}")[0] == 404

@@ -57,7 +57,7 @@ REPEATED = (
     "network create red",
     "network remove red --if-needed",
     "range add 10.40.0.0/16 --yes --if-needed",
-    "range drain 10.40.0.0/16",
+    "range drain 10.40.0.0/16 --if-needed",
     "range retire 10.40.0.0/16",
     "range restore 10.40.0.0/16 --yes",
     "import {table} --prefix-len 24 --no-pools --yes",
@@ -161,6 +161,14 @@ def test_only_the_first_of_two_runs_changes_something(tmp_path: Path, capsys) ->
         for line in REPEATED:
             twice(Shell(capsys, daemon), *line.format(**places).split())
     twice(Shell(capsys, None), "cni", "uninstall", "--bin-dir", f"{tmp_path}/bin", "--conf-dir", f"{tmp_path}/conf")
+
+
+def test_a_retired_range_counts_as_drained(h1: Shell) -> None:
+    h1("range", "add", "10.50.0.0/16", "--yes")
+    until("all hosts have the range", lambda: main(["range", "retire", "10.50.0.0/16", *h1.socket]) == 0)
+    h1.capsys.readouterr()
+
+    assert json.loads(h1("range", "drain", "10.50.0.0/16", "--if-needed", "--json")) == {"changed": False}
 
 
 def test_a_ring_is_formed_only_once(tmp_path: Path, capsys) -> None:

@@ -168,7 +168,8 @@ class NetworkTables(Part):
                 if not any(kept.range.covers(subnet.range) for kept in new.get(name, ())):
                     raise RequestError(
                         f"this plan would take {subnet} out of the network {name}, and open it to all containers: keep"
-                        f" [network.{name}] as `ringipam export` shows it, or run `ringipam network remove {name}`"
+                        f" [network.{name}] as `ringipam export` shows it, use `apply --merge`, or run"
+                        f" `ringipam network remove {name}`"
                     )
 
     # ── after a change of the plan ───────────────────────────────────────────────────────────────

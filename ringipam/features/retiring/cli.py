@@ -11,6 +11,7 @@ from ringipam.model.address import parse_range
 from ringipam.model.lease import BLOCK, Lease, holder_text, is_cni_gateway, is_gateway_id
 from ringipam.terminal.arguments import (
     DAEMON,
+    IF_NEEDED,
     YES,
     Commands,
     Run,
@@ -35,7 +36,7 @@ def add_commands(commands: Commands) -> None:
     actions = add_group(commands, "range", "", "drain|retire|restore")
     whole = argument("range", "CIDR", type=checked(parse_range))
     about = "let new containers get their addresses from other ranges"
-    add_command(actions, "drain", about, _drain, whole, *DAEMON, epilog=DRAIN)
+    add_command(actions, "drain", about, _drain, whole, IF_NEEDED, *DAEMON, epilog=DRAIN)
     about = "stop issuing and routing an empty range, so that another network can have it"
     add_command(actions, "retire", about, _retire, whole, *DAEMON, epilog=RETIRE)
     add_command(actions, "restore", "issue and route a draining or retired range again", _restore, whole, YES, *DAEMON)

@@ -69,7 +69,8 @@ class RangeStates(Part):
             raise FencedError(f"this host cannot change a range: {self.history.fenced}")
         check_has_learned(self)
         if verb.state == DRAINING and self._state(verb.range) == RETIRED:
-            raise RequestError(f"{verb.range} is retired already: only `ringipam range restore` routes it again")
+            text = f"{verb.range} is retired already: only `ringipam range restore` routes it again"
+            raise RequestError(text, already_done=True)
         if verb.state is not None and verb.range not in self.pools.closed:
             self._check_not_last(verb.range)
         name, content = f"{RANGE}{verb.range}", verb.state or ""
