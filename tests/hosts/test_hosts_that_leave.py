@@ -32,7 +32,7 @@ def test_a_host_leaves_when_its_leases_are_gone_and_may_come_back(make_lab: Call
 
     done = json.loads(h2.cli("leave", "--drop-leases", "--yes", "--json"))
 
-    assert done == {"heirs": {"h1": owned}}
+    assert done == {"heirs": {"h1": owned}, "changed": True}
     assert (h1.owned(former), h1.owned(h1.peer)) == (0, 1 << 20)
     assert leases_of(h2) == []
     status, why = h2.fails("allocate", "h2-again")

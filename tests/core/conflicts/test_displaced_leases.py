@@ -118,7 +118,7 @@ def test_the_advice_for_several_holders_gives_one_step_at_a_time() -> None:
     world = put_back_twice()
 
     assert advice(world).startswith("web had ")
-    assert "run `ringipam conflicts` again for what to do about db" in advice(world)
+    assert "Run `ringipam conflicts` again for what to do about db" in advice(world)
     answer(world, "h1", Release("web"))
     assert advice(world).startswith("db had ")
 
