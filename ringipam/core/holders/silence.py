@@ -17,9 +17,9 @@ def why_owner_is_silent(part: Part, owner: str) -> str:
         return f"{name}, which owns the address, has not answered. Repeat the request, or see its `ringipam conflicts`"
     if after := part.shared.successor_of(owner):
         return (
-            f"{owner}, which owns the address, came back as {after}. Once `ringipam list` there shows all that runs"
-            f" there, run `ringipam remove-peer {owner} --off`, and repeat the request. If the old peer is another"
-            " machine with the same name, switch it off first"
+            f"{owner}, which owns the address, came back as {after}. Check that `ringipam list` on {name} shows every"
+            f" address in use there. Switch off any other machine called {name}. Then run"
+            f" `ringipam remove-peer {owner} --off`, and repeat the request"
         )
     if part.members.gone(owner):
         return (

@@ -261,7 +261,7 @@ def test_s34_take_does_not_rely_on_a_former_owner_that_has_granted_the_address_w
         said = answer(world, "h4", Resolve(address, address + 1, take=True))
         assert isinstance(said, NotReadyError)
 
-    assert "h2 owns it" in str(said)
+    assert "h2 owns the address" in str(said)
 
 
 def got_back_while_cut_off(seed: int) -> tuple[World, int]:

@@ -185,7 +185,8 @@ def test_the_advice_for_a_machine_that_lost_its_lease_says_that_dhcp_outlasts_it
 
     [conflict] = answer(world, "h1", ShowConflicts())["conflicts"]
     assert conflict["advice"].startswith(f"{holders[0]} ")
-    assert "Restart machine:m1: an address from DHCP outlasts its lease. Then run" in conflict["advice"]
+    before_resolving, _ = conflict["advice"].split("Then run `ringipam conflicts resolve")
+    assert "Restart machine:m1: an address from DHCP outlasts its lease" in before_resolving
 
 
 @pytest.mark.parametrize("wait_ms", [300, 600, 900, 1_200])

@@ -219,7 +219,7 @@ def test_advice_to_remove_an_old_peer_says_that_it_may_be_another_machine() -> N
 
     for advice in (str(answer(world, "h1", ShowStatus())), str(answer(world, "h1", Release("user:bob")))):
         assert "came back as" in advice
-        assert "Switch off any other machine called h1. Then free the old ranges" in advice
+        assert "Switch off any other machine called h3. Then" in advice
 
 
 def test_a_host_whose_only_partner_has_its_name_is_not_told_to_remove_that() -> None:

@@ -542,7 +542,7 @@ def test_a_host_that_is_leaving_gives_no_new_container_an_address() -> None:
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     world.run_for(5_000)
     world.crash("h3")
-    assert "it goes on" in str(answer(world, "h2", Leave(1_000)))
+    assert "keeps trying" in str(answer(world, "h2", Leave(1_000)))
 
     refusal = answer(world, "h2", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"}, is_new=True))
 
