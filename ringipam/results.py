@@ -488,8 +488,6 @@ class ResolvedDict(TypedDict):
 
 class RevokedDict(TypedDict):
     id: str
-    changed: bool
-    """false if it was revoked before."""
 
 
 class RouteDict(TypedDict):

@@ -13,8 +13,18 @@ from ringipam.errors import InUseError, NotFoundError, RequestError
 from ringipam.model.counts import count_text
 from ringipam.model.text import typed
 from ringipam.terminal import progress
-from ringipam.terminal.arguments import DAEMON, IF_NEEDED, Commands, add_command, add_group, argument, client, flag
-from ringipam.terminal.output import print_answer, print_change, print_json, print_rows, warn
+from ringipam.terminal.arguments import (
+    DAEMON,
+    IF_NEEDED,
+    Commands,
+    add_command,
+    add_group,
+    argument,
+    client,
+    flag,
+    watching,
+)
+from ringipam.terminal.output import print_change, print_json, print_rows, warn
 
 if TYPE_CHECKING:
     from ringipam import Client
@@ -105,8 +115,10 @@ def _list(options: Namespace) -> None:
 
 def _revoke(options: Namespace) -> None:
     daemon = client(options)
-    revoked = daemon.revoke_token(_id_meant(daemon, typed(options.token), confirmed=options.if_needed))
-    print_answer(options, revoked, f"the token {revoked['id']} is revoked on all hosts")
+    token_id = _id_meant(daemon, typed(options.token), confirmed=options.if_needed)
+    has_changed = watching(options, lambda: any(one["id"] == token_id for one in daemon.tokens()["tokens"]))
+    revoked = daemon.revoke_token(token_id)
+    print_change(options, revoked, has_changed(), f"the token {revoked['id']} is revoked on all hosts")
 
 
 def _id_meant(daemon: Client, text: str, *, confirmed: bool) -> str:

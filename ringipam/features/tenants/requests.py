@@ -59,7 +59,6 @@ class SharedTokensReport(Report):
 
 class RevokedReport(Report):
     id: str
-    changed: Annotated[bool, about("false if it was revoked before.")] = True
 
 
 @served("POST /v1/tokens", "add_token", "admin", once=True, daemon=True, method=True)

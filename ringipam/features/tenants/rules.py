@@ -149,19 +149,19 @@ class Tokens(Part):
             if may_miss_revocations(self._peer):
                 raise NotReadyError(f"this host has not heard from the others yet, and knows no token {verb.id}")
             raise NotFoundError(f"this host knows no token {verb.id}: see `ringipam token list`")
-        if changed := name in self.shared.contents:
+        if name in self.shared.contents:
             self.shared.change({name: ""})
         self._revoking.add(request, None)
-        self._peer.receipts.collect(TOKEN, [name], partial(self._confirmed, request, RevokedReport(verb.id, changed)))
+        self._peer.receipts.collect(TOKEN, [name], partial(self._confirmed, request, verb.id))
 
-    def _confirmed(self, request: int, revoked: RevokedReport, unconfirmed: Unconfirmed) -> None:
+    def _confirmed(self, request: int, token_id: str, unconfirmed: Unconfirmed) -> None:
         # An older host accepts no shared token. After its upgrade, it compares documents before it accepts any.
         unconfirmed = unconfirmed._replace(older=())
         if unconfirmed.hosts:
-            text = f"the token {revoked.id} is revoked, but may still work on some hosts: {unconfirmed.reason()}"
+            text = f"the token {token_id} is revoked, but may still work on some hosts: {unconfirmed.reason()}"
             self._revoking.answer(request, NotReadyError(text, hosts=list(unconfirmed.hosts)))
         else:
-            self._revoking.answer(request, revoked)
+            self._revoking.answer(request, RevokedReport(token_id))
 
 
 class Tenants(Part):
