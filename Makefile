@@ -70,11 +70,12 @@ check: lint      ## run the checks and the tests of the safety rules
 	$(PY) -m pytest -q --numprocesses $$(nproc) -p no:schemathesis -m 'not slow' --hypothesis-profile quick \
 		$(QUICK:%=tests/core/%.py) tests/ring tests/test_lease.py tests/test_layout.py
 
-lint: env        ## check style, types and layers
+lint: env        ## check style, types and layers, and that no test drops a refusal
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/mypy
 	$(VENV)/bin/lint-imports
+	$(PY) tests/dropped_answers.py
 
 types: env       ## write the types of the library, after a change of a request, a report or `Config`
 	$(PY) -m packages.stubs

@@ -27,7 +27,8 @@ from sim.world.cluster import World
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
 
-from lab import Host, Lab, until
+from daemons import until
+from lab import Host, Lab
 
 ABOUT_COPIES = (CopyLeases, ReplicaStored, CompareReplica, ReplicaDiffers, DropReplica)
 STARTS_S = 10

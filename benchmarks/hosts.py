@@ -31,7 +31,8 @@ from benchmarks.results import machine
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
 
-from lab import Host, Lab, until
+from daemons import until
+from lab import Host, Lab
 
 IPRANGE = "10.0.0.0/8"
 HOSTS = 30

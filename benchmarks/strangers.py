@@ -20,7 +20,8 @@ from benchmarks.results import machine
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
 
-from lab import Host, Lab, run, until
+from daemons import until
+from lab import Host, Lab, run
 
 NEAR, FAR = "10.99.0.0/22", "10.32.0.0/22"
 

@@ -25,7 +25,8 @@ from benchmarks.results import machine
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
-from lab import Host, Lab, until
+from daemons import until
+from lab import Host, Lab
 from routingdaemons import Daemons
 
 from ringipam.kernel.namespaces import inside

@@ -34,7 +34,8 @@ from ringipam.kernel.namespaces import inside
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
-from lab import Host, Lab, until
+from daemons import until
+from lab import Host, Lab
 
 DOMAIN = "ringipam.internal"
 SERVERS = {"ringipam": ("169.254.53.53", 53), "dnsmasq": ("127.0.0.1", 5353)}

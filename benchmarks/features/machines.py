@@ -26,8 +26,9 @@ from benchmarks.results import machine
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
+from daemons import until
 from dhcpclients import Nic
-from lab import Host, Lab, until
+from lab import Host, Lab
 
 from ringipam import Client
 from ringipam.kernel.addresses import add_address

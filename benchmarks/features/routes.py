@@ -30,7 +30,8 @@ from benchmarks.results import machine
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
-from lab import entering, run, until
+from daemons import until
+from lab import entering, run
 from tunnelling import Container, TunnelHost, await_all_pairs, await_tunnels, found_ring, start_container, tunnel_lab
 
 DIRECT, OURS, BY_HAND = "direct routes", "tunnels", "WireGuard by hand"

@@ -25,7 +25,8 @@ from benchmarks.results import machine
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
-from lab import Lab, entering, run, until
+from daemons import until
+from lab import Lab, entering, run
 
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.namespaces import inside

@@ -33,7 +33,8 @@ from benchmarks.results import machine
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "hosts"))
 
 from clients import Clients
-from lab import Host, Lab, entering, run, until
+from daemons import until
+from lab import Host, Lab, entering, run
 
 from ringipam.model.plan import TAKEOVER_S
 

@@ -21,10 +21,6 @@ def status(solo: Solo) -> dict[str, object]:
     return found
 
 
-def warnings(solo: Solo) -> str:
-    return str(status(solo)["warnings"])
-
-
 def logged(solo: Solo) -> list[str]:
     return [effect.text for effect in solo.effects if isinstance(effect, Log)]
 
@@ -34,11 +30,11 @@ def test_a_host_that_dials_in_after_a_restart_is_not_called_unreachable_under_th
     solo.link(B, dialled=AT)
     solo.unlink(B)
     solo.step(DialFailed(AT, "connection refused"))
-    assert AT in warnings(solo)
+    assert AT in solo.warnings()
 
     solo.link(B)
 
-    assert AT not in warnings(solo)
+    assert AT not in solo.warnings()
 
 
 def test_reasons_that_alternate_while_a_host_is_away_are_logged_once_each() -> None:
@@ -49,7 +45,7 @@ def test_reasons_that_alternate_while_a_host_is_away_are_logged_once_each() -> N
         lines += logged(solo)
 
     assert lines == [f"cannot reach {AT}: no answer within 1.5 s", f"cannot reach {AT}: no route to host"]
-    assert "no route to host" in warnings(solo)
+    assert "no route to host" in solo.warnings()
 
 
 def test_a_daemon_that_stops_while_it_is_dialled_is_not_suspected_of_other_credentials() -> None:
@@ -59,23 +55,23 @@ def test_a_daemon_that_stops_while_it_is_dialled_is_not_suspected_of_other_crede
         solo.step(LinkUp(link, AT, "192.0.2.9"))
         solo.step(LinkDown(link, "the other side closed the connection"))
 
-        assert ("same credentials" in warnings(solo)) is suspected
+        assert ("same credentials" in solo.warnings()) is suspected
 
 
 def test_a_host_that_founds_a_ring_by_itself_says_so_until_another_one_joins() -> None:
     solo = Solo(older_ring_ms=5_000)
     solo.wait(4_999)
-    assert "new ring" not in warnings(solo)
+    assert "new ring" not in solo.warnings()
 
     solo.now += 1
     solo.step(DeadlinePassed())
 
     assert any("new ring" in line for line in logged(solo))
-    assert "`ringipam connect HOST`" in warnings(solo)
+    assert "`ringipam connect HOST`" in solo.warnings()
     solo.restart()
-    assert "new ring" in warnings(solo)
+    assert "new ring" in solo.warnings()
     solo.link(B)
-    assert "new ring" not in warnings(solo)
+    assert "new ring" not in solo.warnings()
 
 
 def test_a_host_that_meets_nobody_after_a_start_is_warned_of_old_data_until_it_does() -> None:
@@ -83,14 +79,14 @@ def test_a_host_that_meets_nobody_after_a_start_is_warned_of_old_data_until_it_d
     solo.link(B)
     solo.restart()
     solo.wait(4_000)
-    assert "--on-restart verify" not in warnings(solo)
+    assert "--on-restart verify" not in solo.warnings()
 
     solo.wait(2_000)
 
-    assert "--on-restart verify" in warnings(solo)
+    assert "--on-restart verify" in solo.warnings()
     solo.link(B)
     solo.wait(1_000)
-    assert "--on-restart verify" not in warnings(solo)
+    assert "--on-restart verify" not in solo.warnings()
 
 
 def test_many_hosts_of_another_ring_are_one_reason() -> None:
@@ -106,14 +102,14 @@ def test_many_hosts_of_another_ring_are_one_reason() -> None:
 def test_a_host_that_is_not_among_its_seeds_says_so() -> None:
     solo = Solo(init="seed=b,c")
 
-    solo.ask(Prime(1_000))
+    solo.submit(Prime(1_000))
 
     assert "does not name this host" in str(status(solo)["reason"])
 
 
 def test_a_seed_that_was_launched_with_another_list_is_named() -> None:
     solo = Solo(init="seed=b,me")
-    solo.ask(Prime(1_000))
+    solo.submit(Prime(1_000))
 
     solo.link(B, cluster="", observer=True)
 
@@ -127,7 +123,7 @@ def test_former_selves_are_removed_in_one_command_as_a_removal_waits_for_those_t
 
     solo.receive(B, Rumour(1, (), tuple(dead)))
 
-    assert f"`ringipam remove-peer {dead[0].peer} {dead[1].peer} --off`" in warnings(solo)
+    assert f"`ringipam remove-peer {dead[0].peer} {dead[1].peer} --off`" in solo.warnings()
 
 
 def test_a_host_that_has_not_learned_the_ring_does_not_say_that_it_is_almost_full() -> None:
@@ -137,4 +133,4 @@ def test_a_host_that_has_not_learned_the_ring_does_not_say_that_it_is_almost_ful
     solo.wait(20_000)
 
     assert status(solo)["reason"] == "learning the ring from its members"
-    assert "is free" not in warnings(solo)
+    assert "is free" not in solo.warnings()

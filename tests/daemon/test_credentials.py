@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import json
 import os
-import time
-from collections.abc import Callable
 from http.client import HTTPConnection
 from pathlib import Path
 
+from daemons import until
 from ports import free_port
 from process import Daemon
 
@@ -17,13 +16,6 @@ from ringipam.api.leases import Leases
 
 OLD, NEW, FOREIGN = "the former password of all hosts", "the password that follows it", "quite another password"
 TOKEN, WRONG_TOKEN = "a-token-for-the-api-over-tcp", "a-token-that-somebody-guessed"
-
-
-def until(what: str, condition: Callable[[], bool]) -> None:
-    end = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < end, f"not within 60 s: {what}"
-        time.sleep(0.05)
 
 
 def write(path: Path, *lines: str) -> Path:
@@ -65,23 +57,23 @@ def test_two_daemons_change_their_password_one_after_the_other_and_find_each_oth
         client.prime()
         client.close()
         second.start().close()
-        until("the hosts are linked", lambda: linked(first) and linked(second))
+        until("the hosts are linked", lambda: linked(first) and linked(second), 60)
 
         for step, passwords in enumerate(((OLD, NEW), (NEW, OLD), (NEW,)), start=1):
             write(tmp_path / "1/password", *passwords)
-            until("the change is taken up", lambda step=step: first.log.count("are in use for new") == step)
+            until("the change is taken up", lambda step=step: first.log.count("are in use for new") == step, 60)
             assert linked(first)
             for lines in (None, passwords):
                 if lines is not None:
                     write(tmp_path / "2/password", *lines)
                 assert second.stop() == 0
                 second.start().close()
-                until(f"they are linked at {passwords}", lambda: linked(first) and linked(second))
+                until(f"they are linked at {passwords}", lambda: linked(first) and linked(second), 60)
 
         write(tmp_path / "2/password", OLD)
         assert second.stop() == 0
         second.start().close()
-        until("the former password is refused", lambda: "wrong password" in status_of(second))
+        until("the former password is refused", lambda: "wrong password" in status_of(second), 60)
         assert not linked(second)
     finally:
         for daemon in (first, second):
@@ -113,11 +105,11 @@ def test_no_secret_is_seen_in_logs_views_or_the_process_list(tmp_path: Path) -> 
     try:
         first.start().close()
         second.start().close()
-        until("the wrong password is refused", lambda: "wrong password" in status_of(second))
+        until("the wrong password is refused", lambda: "wrong password" in status_of(second), 60)
         assert ask(http, "/v1/status", WRONG_TOKEN)[0] == 401
         write(tmp_path / "1/password", *[OLD, NEW] * 4)
         write(tmp_path / "1/token", TOKEN[:8])
-        until("the broken files are told", lambda: first.log.count("changed, but cannot be used") == 2)
+        until("the broken files are told", lambda: first.log.count("changed, but cannot be used") == 2, 60)
         assert "cannot be used" in status_of(first)
 
         for path in ("/v1/status", "/v1/ring", "/v1/peers", "/v1/conflicts", "/metrics", "/v1/openapi.json"):

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import sqlite3
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
+from daemons import until
 from ports import free_port
 from process import Daemon
 
@@ -23,15 +23,6 @@ NEWER = (sys.executable, str(Path(__file__).parent / "newer_release.py"))
 NEXT, TOO_NEW = f"{PROTOCOL_MAX} {PROTOCOL_MAX + 1}", f"{PROTOCOL_MAX + 1} {PROTOCOL_MAX + 2}"
 SUBNET = "10.32.0.0/26"
 HOSTS = 3
-
-
-def until(what: str, condition: Callable[[], Any]) -> Any:
-    end = time.monotonic() + 30
-    while time.monotonic() < end:
-        if answer := condition():
-            return answer
-        time.sleep(0.05)
-    raise AssertionError(f"not within 30 s: {what}")
 
 
 class Cluster:
@@ -93,7 +84,7 @@ def test_a_ring_serves_while_it_is_upgraded_host_by_host_and_put_back(cluster: C
         """Let every host allocate in the same subnet, so that hosts of different releases grant each other space."""
         for name, client in cluster.clients.items():
             held.append(client.allocate(f"{stage}-{name}", SUBNET, timeout=20))
-        until(f"{stage}: all are linked", cluster.meshed)
+        until(f"{stage}: all are linked", cluster.meshed, 30)
         for name, client in cluster.clients.items():
             assert client.status()["state"] == "ready", stage
             for peer, shown in cluster.links(name).items():
@@ -122,9 +113,9 @@ def test_what_only_the_newer_host_knows_is_counted_and_named_once(cluster: Clust
     cluster.start("h2", NEXT)
     cluster.start("h3")
     cluster.clients["h1"].prime()
-    until("all are linked", cluster.meshed)
+    until("all are linked", cluster.meshed, 30)
 
-    ignored = until("h1 ignores several messages", lambda: (n := cluster.links("h1")["h2"]["ignored"]) > 5 and n)
+    ignored = until("h1 ignores several messages", lambda: (n := cluster.links("h1")["h2"]["ignored"]) > 5 and n, 30)
 
     assert ignored
     assert cluster.links("h1")["h3"]["ignored"] == 0
@@ -139,8 +130,8 @@ def test_hosts_without_a_common_protocol_refuse_each_other_and_both_say_what_to_
     cluster.start("h2", TOO_NEW)
 
     todo = "upgrade ringipam on h1, or put back on h2 the release that it ran before"
-    until("h1 says what to do", lambda: todo in reason("h1"))
-    until("h2 says what to do", lambda: todo in reason("h2"))
+    until("h1 says what to do", lambda: todo in reason("h1"), 30)
+    until("h2 says what to do", lambda: todo in reason("h2"), 30)
 
 
 def test_a_database_of_a_newer_release_is_refused_and_left_as_it_is(cluster: Cluster) -> None:

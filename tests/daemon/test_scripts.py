@@ -14,7 +14,7 @@ from pathlib import Path
 
 import cli_page
 import pytest
-from lab import until
+from daemons import until
 from ports import free_port
 from process import ALONE, Daemon
 from support.repeating import twice

@@ -6,12 +6,13 @@ import random
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
 import pytest
+from daemons import until
 from process import PROGRAM, Daemon
 from support.commands import cli
 
@@ -19,13 +20,6 @@ from ringipam import Client, DaemonUnreachableError, Lease
 
 FOUR, SIX = "10.32.0.0/12", "fd00:32::/48"
 KILLS = 10
-
-
-def until(what: str, condition: Callable[[], object]) -> None:
-    end = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < end, f"not within 60 s: {what}"
-        time.sleep(0.05)
 
 
 @pytest.fixture
@@ -38,7 +32,7 @@ def first(tmp_path: Path) -> Iterator[Daemon]:
 
 def listening(daemon: Daemon) -> str:
     """The address that the daemon listens on, from its log."""
-    until("it says where it listens", lambda: "listening on " in daemon.log)
+    until("it says where it listens", lambda: "listening on " in daemon.log, 60)
     return daemon.log.rpartition("listening on ")[2].split()[0]
 
 
@@ -52,14 +46,14 @@ def test_a_second_host_needs_no_range_and_both_issue_addresses_of_both_families(
         stack.callback(second.kill)
         other = stack.enter_context(Client(tmp_path / "s2"))
         status = [*PROGRAM, "status", "--socket", str(tmp_path / "s2")]
-        until("the second host has a socket", (tmp_path / "s2").exists)
-        until("it answers", lambda: subprocess.run(status, capture_output=True, check=False).returncode == 0)
+        until("the second host has a socket", (tmp_path / "s2").exists, 60)
+        until("it answers", lambda: subprocess.run(status, capture_output=True, check=False).returncode == 0, 60)
 
         leases = [lease for i in range(8) for c in (other, one) for lease in c.allocate_all(f"c{i}", [FOUR, SIX])]
 
         assert len({lease.address for lease in leases}) == 32
         assert {type(lease.address) for lease in leases} == {IPv4Address, IPv6Address}
-        until("equal rings", lambda: one.ring() == other.ring())
+        until("equal rings", lambda: one.ring() == other.ring(), 60)
         assert {lease.lease for lease in one.leases(cluster=True)} == {lease.lease for lease in leases}
         shown = cli(first, "status").stdout
         assert (FOUR in shown, SIX in shown) == (True, True)

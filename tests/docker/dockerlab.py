@@ -19,11 +19,12 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any
+
+from daemons import until
 
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_bridge, add_veth, delete_link, set_up
@@ -90,16 +91,6 @@ def run(*command: str, input_bytes: bytes | None = None) -> str:
     return done.stdout.decode()
 
 
-def until(what: str, condition: Callable[[], Any], timeout_s: float = 60.0) -> Any:
-    """Wait until a condition returns something truthy, and return that. Fail with `what` after the timeout."""
-    end = time.monotonic() + timeout_s
-    while time.monotonic() < end:
-        if answer := condition():
-            return answer
-        time.sleep(0.05)
-    raise AssertionError(f"not within {timeout_s} s: {what}")
-
-
 def _children(pid: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
@@ -157,8 +148,8 @@ class Host:
             ["nsenter", f"--net=/run/netns/{self.namespace}", "unshare", *flags, "sh", "-c", script]
         )
         first = self._first
-        self._pid = until("a process of its own", lambda: _children(first.pid))[0]
-        until("its own /run", Path(f"/proc/{self._pid}/root/run/booted").exists)
+        self._pid = until("a process of its own", lambda: _children(first.pid), 60)[0]
+        until("its own /run", Path(f"/proc/{self._pid}/root/run/booted").exists, 60)
 
     def cut_power(self) -> None:
         """End everything at once. The data directories stay."""
@@ -295,7 +286,7 @@ class Host:
         socket_path = Path(USUAL) if self._usual else self.socket
         self.daemon = self._launch("ringipam", socket_path, *where, *told, *peers, more=more)
         if wait:
-            until(f"ringipam answers: {self.log}", self.answers)
+            until(f"ringipam answers: {self.log}", self.answers, 60)
 
     def _launch(self, name: str, socket_path: Path, *options: str, more: str = "") -> subprocess.Popen[bytes]:
         command = self._enter(
@@ -365,11 +356,11 @@ class Host:
     def wait_for_reconciliation(self, subnet: str = "10.47.255.0/24") -> None:
         """Wait until everything that Docker did not know before this call has been released."""
         lost = self.lose_an_answer(subnet)
-        until(f"{lost} is freed: {self.log}", lambda: lost not in self.endpoints())
+        until(f"{lost} is freed: {self.log}", lambda: lost not in self.endpoints(), 60)
 
     def remove(self) -> None:
         self.cut_power()
-        until("its control groups are gone", self._without_control_groups)
+        until("its control groups are gone", self._without_control_groups, 60)
 
     def _without_control_groups(self) -> bool:
         """Return whether all control groups are removed.
@@ -428,7 +419,7 @@ class DockerLab:
             host.start_docker(*docker_options)
             host.import_image()
         for host in self.hosts:
-            until(f"ringipam answers: {host.log}", host.answers)
+            until(f"ringipam answers: {host.log}", host.answers, 60)
         return self.hosts
 
     def __exit__(

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 import pytest
-from dockerlab import CommandError, DockerLab, Host, missing, run, until
+from daemons import until
+from dockerlab import CommandError, DockerLab, Host, missing, run
 
 from ringipam.kernel.namespaces import add_namespace, remove_namespace
 
@@ -45,11 +46,11 @@ def test_a_cni_container_gets_out_but_not_to_containers_of_docker_or_past_docker
         neighbour = host.container("neighbour", "own")
         with behind(host, "veth0", "10.32.9") as pod, behind(host, "wan0", "198.51.100") as outside:
             host.enter("iptables", "-w", "-P", "FORWARD", "ACCEPT")
-            until("all are connected", lambda: pings(pod, OUTSIDE) and pings(pod, neighbour))
+            until("all are connected", lambda: pings(pod, OUTSIDE) and pings(pod, neighbour), 60)
 
             host.enter("iptables", "-w", "-P", "FORWARD", "DROP")  # as Docker does, unless the host forwarded before
 
-            until("the container gets only out", lambda: pings(pod, OUTSIDE) and not pings(pod, neighbour))
+            until("the container gets only out", lambda: pings(pod, OUTSIDE) and not pings(pod, neighbour), 60)
             assert pings(pod, OUTSIDE)
             assert not pings(outside, "10.32.9.2")
             host.enter("iptables", "-w", "-I", "DOCKER-USER", "-d", OUTSIDE, "-j", "DROP")

@@ -6,7 +6,8 @@ import shutil
 from pathlib import Path
 
 import pytest
-from dockerlab import IMAGE, DockerLab, missing, run, until
+from daemons import until
+from dockerlab import IMAGE, DockerLab, missing, run
 
 FILE = Path(__file__).parents[2] / "docs/examples/compose.yaml"
 MISSING = missing() or ("" if shutil.which("docker-compose") else "docker-compose")
@@ -32,4 +33,4 @@ def test_the_services_have_leased_addresses_and_reach_each_other_until_they_are_
 
         compose("down")
 
-        until("no lease of a container is left", lambda: not host.endpoints())
+        until("no lease of a container is left", lambda: not host.endpoints(), 60)

@@ -17,7 +17,8 @@ from functools import partial
 from itertools import chain
 
 import pytest
-from dockerlab import DIES_ON_CALL, IMAGE, NEVER_ANSWERS, CommandError, DockerLab, Host, missing, until
+from daemons import until
+from dockerlab import DIES_ON_CALL, IMAGE, NEVER_ANSWERS, CommandError, DockerLab, Host, missing
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
 
@@ -42,7 +43,7 @@ def host(machine: Host) -> Iterator[Host]:
     for process in machine.left_behind():
         machine.kill(process)
     machine.docker("network", "prune", "-f")
-    until(f"nothing is leased: {machine.leases()}", lambda: not machine.leases())
+    until(f"nothing is leased: {machine.leases()}", lambda: not machine.leases(), 60)
 
 
 def running(host: Host) -> dict[str, str]:
@@ -60,7 +61,7 @@ def real_address(host: Host, name: str) -> str:
 
 
 def assert_only_what_runs_is_leased(host: Host) -> None:
-    until("Docker answers", lambda: host.docker("info", "-f", "x"))
+    until("Docker answers", lambda: host.docker("info", "-f", "x"), 60)
     host.wait_for_reconciliation()
     found = [*running(host).values(), *chain.from_iterable(host.left_behind().values())]
     assert len(set(found)) == len(found)
@@ -121,13 +122,13 @@ def test_a_network_that_is_removed_while_the_daemon_is_away_leaks_nothing(host: 
     host.docker("network", "rm", "net", "auto")
     host.start_ringipam()
 
-    until(f"all is free again: {host.leases()}", lambda: not host.leases())
+    until(f"all is free again: {host.leases()}", lambda: not host.leases(), 60)
 
 
 def test_docker_killed_and_started_again_ends_its_containers_and_their_addresses_are_free(host: Host) -> None:
     address = host.container("one", "net")
     host.end_docker(signal.SIGKILL)
-    until("the daemon misses Docker", lambda: "Docker's API does not answer" in host.log)
+    until("the daemon misses Docker", lambda: "Docker's API does not answer" in host.log, 60)
     assert host.endpoints() == {address}
 
     host.start_docker()
@@ -172,7 +173,7 @@ def test_a_sidecar_keeps_the_address_of_a_container_that_ended_while_docker_was_
     host.docker("rm", "-f", "one")
     assert host.endpoints() == {address}
     host.docker("rm", "-f", "side")
-    until("it is released", lambda: not host.endpoints())
+    until("it is released", lambda: not host.endpoints(), 60)
     host.end_docker()
     host.start_docker()
 
@@ -190,7 +191,7 @@ def test_after_a_power_cut_containers_that_come_back_have_an_address_each_and_no
     host.start_ringipam()
     host.start_docker()
 
-    until("they come back", lambda: len(running(host)) == 4 and all(running(host).values()))
+    until("they come back", lambda: len(running(host)) == 4 and all(running(host).values()), 60)
     assert running(host)["named"] == "10.32.5.200"
     assert_only_what_runs_is_leased(host)
 
@@ -205,7 +206,7 @@ def test_docker_that_starts_before_the_daemon_waits_for_it(host: Host) -> None:
     host.start_docker()
     late.join(60)
 
-    until("it comes back", lambda: running(host).get("comes-back"))
+    until("it comes back", lambda: running(host).get("comes-back"), 60)
     assert_only_what_runs_is_leased(host)
 
 
@@ -256,7 +257,7 @@ def test_docker_dies_while_it_waits_for_a_call(host: Host, call: str, done: bool
     host.start_ringipam(more=NEVER_ANSWERS.format(call=call, done=done, mark=str(mark)))
 
     asking = in_background(lambda: CALLS[call](host))
-    until("Docker calls", mark.exists)
+    until("Docker calls", mark.exists, 60)
     host.end_docker(signal.SIGKILL)
     asking.join(90)
     host.kill_ringipam()
@@ -329,16 +330,16 @@ def test_a_process_that_a_killed_docker_leaves_behind_keeps_its_address_until_it
         host.docker("rm", "-f", "half")
         if left := host.left_behind():
             break
-        until("the address is released", lambda: not host.endpoints())
+        until("the address is released", lambda: not host.endpoints(), 60)
     [(process, [address])] = left.items()
 
-    until("the log names the process", lambda: f"but process {process} still has that address" in host.log)
+    until("the log names the process", lambda: f"but process {process} still has that address" in host.log, 60)
 
     assert host.endpoints() == {address}
     host.container("other", "net")
     host.docker("exec", "other", "ping", "-c", "1", "-W", "5", address)
     host.kill(process)
-    until("the address is released", lambda: address not in host.endpoints())
+    until("the address is released", lambda: address not in host.endpoints(), 60)
     host.docker("rm", "-f", "other")
     host.end_docker()
     host.start_docker()

@@ -8,7 +8,8 @@ from functools import partial
 from ipaddress import ip_address, ip_network
 
 import pytest
-from dockerlab import CommandError, DockerLab, Host, missing, run, until
+from daemons import until
+from dockerlab import CommandError, DockerLab, Host, missing, run
 
 SUBNET = "{{(index .IPAM.Config 0).Subnet}}"
 
@@ -33,7 +34,7 @@ def _tidy(hosts: Sequence[Host]) -> Iterator[None]:
             host.docker("rm", "-f", *containers)
         host.docker("network", "prune", "-f")
     for host in hosts:
-        until(f"no lease is left: {host.leases()}", partial(_without_endpoints, host))
+        until(f"no lease is left: {host.leases()}", partial(_without_endpoints, host), 60)
 
 
 def _pings(host: Host, container: str, address: str) -> bool:
@@ -148,7 +149,7 @@ def test_a_network_without_a_subnet_gets_one_that_nobody_else_has_and_hosts_have
     assert not any(one.overlaps(other) for one in subnets for other in subnets if one is not other)
     assert all(address in subnet for address, subnet in zip(addresses, subnets, strict=True))
 
-    until("containers of both hosts reach each other", partial(_pings, hosts[0], "c-n1", str(addresses[2])))
+    until("containers of both hosts reach each other", partial(_pings, hosts[0], "c-n1", str(addresses[2])), 60)
 
     for host in hosts:
         host.docker("rm", "-f", *host.docker("ps", "-aq").split())
@@ -167,7 +168,7 @@ def test_containers_reach_each_other_past_the_rules_of_docker_28(hosts: Sequence
     there.enter(*f"iptables -t raw -A PREROUTING -d {address} ! -i dk28 -j DROP".split())
 
     try:
-        until("its packets pass", partial(_pings, here, "one", address))
+        until("its packets pass", partial(_pings, here, "one", address), 60)
         there.enter(*["iptables", "-t", "raw", "-C", "PREROUTING", "-j", "RINGIPAM-6783"])
     finally:
         there.enter("iptables", "-t", "raw", "-F", "PREROUTING")

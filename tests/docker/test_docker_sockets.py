@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from dockerlab import CommandError, DockerLab, Host, missing, until
+from daemons import until
+from dockerlab import CommandError, DockerLab, Host, missing
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
 
@@ -61,7 +62,7 @@ def test_a_second_daemon_of_a_host_leaves_docker_to_the_first(host: Host) -> Non
 
     second = host.other_ringipam()
     try:
-        until("it is there", lambda: "listening on" in host.other_log)
+        until("it is there", lambda: "listening on" in host.other_log, 60)
         assert second.poll() is None
         host.network("n", "--subnet", "10.32.7.0/24")
         assert "10.32.7.1" in {lease["address"] for lease in host.leases(role="gateway")}

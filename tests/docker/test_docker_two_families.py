@@ -6,7 +6,8 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_network
 
 import pytest
-from dockerlab import CommandError, DockerLab, Host, missing, until
+from daemons import until
+from dockerlab import CommandError, DockerLab, Host, missing
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
 
@@ -42,7 +43,7 @@ def test_containers_of_two_hosts_have_addresses_of_both_families_and_reach_each_
     assert len({ip_address(address) for pair in found for address in pair}) == 8
     assert all(ip_address(six) in ip_network("fd00:10:0:5::/64") for _, six in found)
     assert "fd00:10:0:5::1" not in {six for _, six in found}
-    until("they see each other", lambda: _reaches(hosts[0], found[2][1]))
+    until("they see each other", lambda: _reaches(hosts[0], found[2][1]), 60)
     for host in hosts:
         host.docker("rm", "-f", "c0", "c1")
         assert host.endpoints() == set()
@@ -56,7 +57,7 @@ def test_a_named_address_of_either_family_is_given_once(hosts: Sequence[Host]) -
 
     with pytest.raises(CommandError, match="fd00:10:0:6::77 is in use on h1"):
         hosts[1].container("two", "n", "--ip6", "fd00:10:0:6::77")
-    until("its IPv4 address is free too", lambda: hosts[1].endpoints() == set())
+    until("its IPv4 address is free too", lambda: hosts[1].endpoints() == set(), 60)
 
 
 def test_a_network_without_subnets_gets_a_block_of_each_family(hosts: Sequence[Host]) -> None:

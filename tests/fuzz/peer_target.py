@@ -27,7 +27,7 @@ from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.codec import decode, encode
 from ringipam.core.wire.links import Message
 from ringipam.core.wire.members import Introduced
-from ringipam.errors import PeerError
+from ringipam.errors import PeerError, RingIpamError
 from ringipam.model.address import ALL_ADDRESSES, Range
 
 STRANGER = "b.00000000bbbb"
@@ -44,8 +44,8 @@ def _with_ring(address_range: str) -> Solo:
     solo.link(STRANGER)
     solo.receive(HONEST, request(1, solo))
     solo.receive(STRANGER, Introduced(HONEST))  # so that HONEST gets its grant (S4)
-    solo.ask(Leases(cluster=True))
-    solo.ask(ClaimAddress("c3", _granted_to(solo, HONEST), 24, 60_000))
+    solo.submit(Leases(cluster=True), may_fail=RingIpamError)
+    solo.submit(ClaimAddress("c3", _granted_to(solo, HONEST), 24, 60_000), may_fail=RingIpamError)
     return solo
 
 
@@ -60,7 +60,7 @@ def _electing() -> Solo:
     solo = Solo(init=None, dial=("b:1", "c:1"))
     solo.link(HONEST, dialled="c:1")
     solo.link(STRANGER, dialled="b:1")
-    solo.ask(Allocate("c1", None, 60_000))
+    solo.submit(Allocate("c1", None, 60_000), may_fail=RingIpamError)
     solo.wait(1_000)
     return solo
 
@@ -68,7 +68,7 @@ def _electing() -> Solo:
 def _observing() -> Solo:
     solo = Solo(init="observer")
     solo.link(STRANGER, cluster="thering")
-    solo.ask(Allocate("c1", None, 60_000))
+    solo.submit(Allocate("c1", None, 60_000), may_fail=RingIpamError)
     solo.wait(1_000)
     return solo
 

@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from lab import Lab, entering, run, until
+from lab import Lab, entering, run
 from terminals import Terminal
 
 from packages import system, tools
@@ -36,6 +36,7 @@ from ringipam.kernel.wireguard import is_in_kernel
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "runtimes"))
 
+from daemons import until
 from engines import rootfs_tar
 
 LAN = "192.168.77.0/24"

@@ -10,17 +10,16 @@ import itertools
 import json
 import os
 import signal
-import socket
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Sequence
-from contextlib import closing, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
-from http.client import HTTPConnection
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
+
+from daemons import ask, until
 
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_bridge, add_veth, set_down, set_up
@@ -46,36 +45,6 @@ def run(*command: str, check: bool = True, input_text: str | None = None) -> str
 def entering(namespace: str) -> Sequence[str]:
     """The command prefix that runs a program in a network namespace."""
     return ("nsenter", f"--net=/run/netns/{namespace}", "--")
-
-
-def until(what: str, condition: Callable[[], Any], timeout_s: float = 20.0) -> Any:
-    """Wait until the condition is true, and return its value. Fails with `what` after the timeout."""
-    end = time.monotonic() + timeout_s
-    while time.monotonic() < end:
-        if answer := condition():
-            return answer
-        time.sleep(0.05)
-    raise AssertionError(f"not within {timeout_s} s: {what}")
-
-
-class _UnixConnection(HTTPConnection):
-    def __init__(self, path: Path) -> None:
-        super().__init__("localhost", timeout=60)
-        self._path = str(path)
-
-    def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self.sock.settimeout(self.timeout)
-        self.sock.connect(self._path)
-
-
-def ask(socket: Path, method: str, path: str, body: str = "") -> tuple[int, str]:
-    """Send a request to a socket. Returns the status and the body."""
-    connection = _UnixConnection(socket)
-    with closing(connection):
-        connection.request(method, path, body.encode())
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode()
 
 
 @dataclass

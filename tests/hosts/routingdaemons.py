@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
-from lab import entering, run, until
+from daemons import until
+from lab import entering, run
 
 EXAMPLES = Path(__file__).parents[2] / "docs/examples"
 

@@ -10,7 +10,8 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-from lab import Host, Lab, entering, run, until
+from daemons import until
+from lab import Host, Lab, entering, run
 
 BRIDGE = "dk0"
 NETAVARK = """

@@ -7,7 +7,7 @@ import select
 import subprocess
 from contextlib import suppress
 
-from lab import until
+from daemons import until
 
 
 class Terminal:

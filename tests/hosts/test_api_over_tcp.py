@@ -8,7 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from lab import RINGIPAM, Host, Lab, run, until
+from daemons import until, warnings
+from lab import RINGIPAM, Host, Lab, run
 
 pytestmark = pytest.mark.root
 
@@ -35,7 +36,7 @@ def test_another_host_uses_the_api_with_the_token_and_not_without_and_the_token_
     served.launch("--http", f"{served.address}:6784", "--http-token-file", str(token))
     where = ("--socket", f"http://{served.address}:6784")
 
-    assert "unencrypted" in str(served.view("status")["warnings"])
+    assert "unencrypted" in warnings(served)
     assert from_host(client, "allocate", "c1", *where, "--token-file", str(shown)) == (0, "10.32.0.1/12\n")
     status, said = from_host(client, "release", "c1", *where)
     assert (status, "requires a token" in said) == (1, True)

@@ -6,7 +6,8 @@ import json
 import shutil
 
 import pytest
-from lab import RINGIPAM, Host, entering, run, until
+from daemons import until
+from lab import RINGIPAM, Host, entering, run
 from reaching import RANGES, connect, lease
 from rulesets import drop_foreign_addresses
 

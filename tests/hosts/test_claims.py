@@ -6,7 +6,8 @@ import json
 from collections.abc import Callable
 
 import pytest
-from lab import Host, Lab, assert_no_address_twice, until
+from daemons import answer, until
+from lab import Host, Lab, assert_no_address_twice
 
 pytestmark = pytest.mark.root
 
@@ -211,7 +212,7 @@ def test_an_address_is_never_given_to_two_anonymous_containers(pair: tuple[Host,
 
 def test_an_anonymous_address_is_in_use_for_everybody_else_until_it_is_released(pair: tuple[Host, Host]) -> None:
     low, _ = pair
-    low.http("PUT", "/ip/_/10.32.0.6/24")
+    answer(low, "PUT", "/ip/_/10.32.0.6/24")
 
     assert low.http("PUT", "/ip/c1/10.32.0.6/24") == (
         400,
@@ -223,8 +224,8 @@ def test_an_anonymous_address_is_in_use_for_everybody_else_until_it_is_released(
 
 def test_anonymous_requests_get_an_address_each_whatever_was_claimed_before(pair: tuple[Host, Host]) -> None:
     low, _ = pair
-    low.http("PUT", "/ip/_/10.32.0.1/24")
-    low.http("PUT", "/ip/_/192.0.2.7/24")
+    answer(low, "PUT", "/ip/_/10.32.0.1/24")
+    answer(low, "PUT", "/ip/_/192.0.2.7/24")
 
     first, second = low.http("POST", "/ip/_"), low.http("POST", "/ip/_")
 

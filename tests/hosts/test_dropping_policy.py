@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from lab import RINGIPAM, Lab, entering, run, until
+from daemons import until
+from lab import RINGIPAM, Lab, entering, run
 from reaching import RANGES
 from rulesets import firewalld, forward_chain, nft, owned, table, ufw
 

@@ -10,7 +10,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from lab import Host, Lab, entering, run, until
+from daemons import until
+from lab import Host, Lab, entering, run
 from reaching import RANGES, STATIC, connect, lease, opened, unreached
 from routingdaemons import Daemons
 

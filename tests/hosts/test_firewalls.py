@@ -13,7 +13,8 @@ from ipaddress import ip_network
 from socket import socket
 
 import pytest
-from lab import RINGIPAM, Host, Lab, entering, run, until
+from daemons import until
+from lab import RINGIPAM, Host, Lab, entering, run
 from reaching import PORT, RANGES, connect, lease, opened, unreached
 from rulesets import BRIDGE, docker_28, docker_29, firewalld, forward_chain, nft, owned, table
 

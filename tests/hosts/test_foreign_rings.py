@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from lab import Lab, leases_of, rings_equal, until
+from daemons import until
+from lab import Lab, leases_of, rings_equal
 
 pytestmark = pytest.mark.root
 

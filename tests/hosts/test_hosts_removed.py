@@ -8,7 +8,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from lab import Host, Lab, assert_no_address_twice, fill, leases_of, rings_equal, until
+from daemons import until, warnings
+from lab import Host, Lab, assert_no_address_twice, fill, leases_of, rings_equal
 
 pytestmark = pytest.mark.root
 
@@ -73,7 +74,7 @@ def test_a_host_that_is_back_before_its_removal_has_ended_is_not_removed(make_la
 
     with ThreadPoolExecutor() as pool:
         removal = pool.submit(h1.fails, "remove-peer", "h3", "--off", "--yes", "--timeout", "60")
-        until("h2 has promised it", lambda: "is removing h3, and this host waits" in str(h2.view("status")["warnings"]))
+        until("h2 has promised it", lambda: "is removing h3, and this host waits" in warnings(h2))
         h3.launch("--init", "consensus=4", *lab.peers_of(h3))
         new = h3.allocate("h3-again", 10)
         h4.mend()

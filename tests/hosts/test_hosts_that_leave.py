@@ -10,7 +10,8 @@ import subprocess
 from collections.abc import Callable
 
 import pytest
-from lab import RINGIPAM, Lab, assert_no_address_twice, leases_of, rings_equal, until
+from daemons import until
+from lab import RINGIPAM, Lab, assert_no_address_twice, leases_of, rings_equal
 
 pytestmark = pytest.mark.root
 

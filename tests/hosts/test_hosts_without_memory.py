@@ -10,7 +10,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from lab import Host, Lab, assert_no_address_twice, fill, leases_of, rings_equal, until
+from daemons import until
+from lab import Host, Lab, assert_no_address_twice, fill, leases_of, rings_equal
 
 pytestmark = pytest.mark.root
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from lab import Host, Lab, assert_no_address_twice, rings_equal, until
+from daemons import until, warnings
+from lab import Host, Lab, assert_no_address_twice, rings_equal
 
 pytestmark = pytest.mark.root
 
@@ -228,7 +229,7 @@ def test_nobody_is_ready_while_the_range_is_full_and_a_warning_comes_before(make
     for number in range(28):
         one.cli("allocate", f"c{number}", "--timeout", "10")
     for host in lab.hosts:
-        until("it warns", lambda host=host: "an eighth of 10.32.0.0/27 is free" in str(host.view("status")["warnings"]))
+        until("it warns", lambda host=host: "an eighth of 10.32.0.0/27 is free" in warnings(host))
         assert is_ready(host)
         assert 'ringipam_range_free_addresses{range="10.32.0.0/27"} 2.0' in host.http("GET", "/metrics")[1]
     for number in range(2):

@@ -6,7 +6,8 @@ import signal
 from collections.abc import Callable
 
 import pytest
-from lab import Lab, assert_no_address_twice, leases_of, rings_equal, until
+from daemons import until
+from lab import Lab, assert_no_address_twice, leases_of, rings_equal
 
 pytestmark = pytest.mark.root
 

@@ -13,7 +13,8 @@ from typing import TypeVar
 
 import pytest
 import trio
-from lab import Host, Lab, run, until
+from daemons import until
+from lab import Host, Lab, run
 
 from ringipam.host.announcements import Announcements
 from ringipam.kernel.addresses import add_address, addresses, delete_address, present_addresses, put_address

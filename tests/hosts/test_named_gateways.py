@@ -7,7 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from lab import Lab, leases_of, until
+from daemons import until
+from lab import Lab, leases_of
 
 pytestmark = pytest.mark.root
 

@@ -8,7 +8,8 @@ import time
 from pathlib import Path
 
 import pytest
-from lab import Lab, run, until
+from daemons import until
+from lab import Lab, run
 
 pytestmark = pytest.mark.root
 

@@ -11,7 +11,8 @@ from collections.abc import Callable
 from ipaddress import ip_network
 
 import pytest
-from lab import RINGIPAM, Host, Lab, assert_no_address_twice, leases_of, rings_equal, run, until
+from daemons import until, warnings
+from lab import RINGIPAM, Host, Lab, assert_no_address_twice, leases_of, rings_equal, run
 from reaching import RANGES, connect, lease
 
 pytestmark = pytest.mark.root
@@ -131,7 +132,7 @@ def test_an_address_that_was_connected_to_is_forgotten_by_the_same_word(make_lab
     host = lab.hosts[0]
     host.launch()
     host.cli("connect", "192.168.77.9")
-    until("it says that nobody answers", lambda: "192.168.77.9" in str(host.view("status")["warnings"]))
+    until("it says that nobody answers", lambda: "192.168.77.9" in warnings(host))
 
     host.cli("forget", "192.168.77.9")
 

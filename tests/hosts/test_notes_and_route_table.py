@@ -8,6 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
+from daemons import answer
 from lab import RINGIPAM, Host, Lab, run
 
 from ringipam.cli import main
@@ -77,7 +78,7 @@ def test_a_label_is_shown_whatever_its_key_means_for_other_leases(host: Host) ->
 def test_the_note_of_an_address_that_is_unique_by_routes_can_be_changed(host: Host) -> None:
     for note in ("old", "new", ""):
         body = {"id": "c5", "pool": "vxlan", "labels": {"description": note}}
-        host.http("POST", "/v1/leases", json.dumps(body))
+        answer(host, "POST", "/v1/leases", json.dumps(body))
         (lease,) = host.view("leases?id=c5")["leases"]
         assert lease["labels"].get("description", "") == note
     assert host.http("DELETE", "/v1/leases/c5")[0] == 200

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from lab import Host, Lab, until
+from daemons import until
+from lab import Host, Lab
 
 
 def apply(host: Host, cidr: str) -> None:

@@ -9,7 +9,8 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from lab import Host, Lab, run, until
+from daemons import until
+from lab import Host, Lab, run
 from reaching import RANGES
 from rulesets import NETAVARK, nft, table
 

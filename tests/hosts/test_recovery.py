@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from lab import Host, Lab, assert_no_address_twice, fill, leases_of, until
+from daemons import until
+from lab import Host, Lab, assert_no_address_twice, fill, leases_of
 
 pytestmark = pytest.mark.root
 

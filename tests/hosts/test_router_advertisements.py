@@ -11,7 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from lab import RINGIPAM, Host, Lab, run, until
+from daemons import until
+from lab import RINGIPAM, Host, Lab, run
 
 from ringipam.kernel.advertisements import endangered, setting
 from ringipam.kernel.links import index_of

@@ -15,7 +15,8 @@ from pathlib import Path
 from socket import socket
 
 import pytest
-from lab import RINGIPAM, Host, Lab, entering, run, until
+from daemons import until
+from lab import RINGIPAM, Host, Lab, entering, run
 from reaching import RANGES, STATIC, connect, lease, opened, unreached
 from routingdaemons import stopped
 

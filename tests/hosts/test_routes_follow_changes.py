@@ -61,7 +61,7 @@ def news(chance: random.Random, number: int) -> Rumour:
 def made_anew(solo: Solo) -> dict[Cidr, str]:
     """Return prefix → host from a part that has seen no change."""
     NextHops(solo.peer.state, solo.peer.disputes).verbs()[FindRoutes](0, FindRoutes())
-    solo.ask(FindRoutes())  # carries out the effects
+    solo.submit(FindRoutes())  # carries out the effects
     return {one.prefix: one.host for one in solo.structs[0].others}
 
 

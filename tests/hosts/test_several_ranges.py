@@ -14,7 +14,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from lab import Host, Lab, assert_no_address_twice, leases_of, rings_equal, until
+from daemons import until
+from lab import Host, Lab, assert_no_address_twice, leases_of, rings_equal
 
 pytestmark = pytest.mark.root
 
@@ -68,7 +69,8 @@ def test_an_allocation_of_both_families_is_never_half_done_while_links_and_daemo
                     told[holder] = addresses
                 if addresses and number % 4:
                     del told[holder]  # the outcome is unknown if the daemon is killed now
-                    host.http("DELETE", f"/v1/leases/{holder}")
+                    status, text = host.http("DELETE", f"/v1/leases/{holder}")
+                    assert status < 300 or status == 503, text  # 503: it is stopping
             except (OSError, http.client.HTTPException):
                 time.sleep(0.1)  # the daemon was killed
         raise AssertionError("there is always an end")

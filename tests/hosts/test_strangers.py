@@ -11,7 +11,8 @@ from pathlib import Path
 
 import msgpack
 import pytest
-from lab import Host, Lab, leases_of, until
+from daemons import until, warnings
+from lab import Host, Lab, leases_of
 
 pytestmark = pytest.mark.root
 
@@ -31,7 +32,7 @@ def test_a_host_with_another_password_gets_no_space_and_both_operators_are_told(
 
     stranger.launch("--password-file", str(other), "--init", "observer", ours.endpoint)
 
-    until("the newcomer says so", lambda: "wrong password" in str(stranger.view("status")["warnings"]))
+    until("the newcomer says so", lambda: "wrong password" in warnings(stranger))
     until("so does the other", lambda: "has another password or certificate" in ours.log)
     assert f"closed a connection from {stranger.address}" in ours.log
     status, message = stranger.fails("allocate", "c2", "--timeout", "0.5")
@@ -48,7 +49,7 @@ def test_a_host_without_credentials_gets_no_space_and_both_operators_are_told(ma
 
     stranger.launch("--insecure", "--init", "observer", ours.endpoint)
 
-    until("the newcomer says so", lambda: "same credentials" in str(stranger.view("status")["warnings"]))
+    until("the newcomer says so", lambda: "same credentials" in warnings(stranger))
     until("so does the other", lambda: f"closed a connection from {stranger.address}" in ours.log)
     assert "TLS" in ours.log
     assert stranger.fails("allocate", "c2", "--timeout", "0.5")[0] == 1

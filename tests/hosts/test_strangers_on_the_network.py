@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from lab import RINGIPAM, Host, Lab, ask, entering, run, until
+from daemons import ask, until, warnings
+from lab import RINGIPAM, Host, Lab, entering, run
 from support.repeating import twice
 
 pytestmark = pytest.mark.root
@@ -423,7 +424,7 @@ def test_strangers_are_searched_for_on_the_parent_of_a_macvlan_that_has_no_addre
     run(*host.inside, "sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/wire/disable_ipv6")
     run(*RINGIPAM, "range", "add", "fd00:99::/64", "--yes", "--socket", str(host.socket))
     cni(host, "deaf", type="macvlan", master="wire", ipam={"type": "ringipam", "subnet": "fd00:99::/64"})
-    assert "IPv6 is switched off on wire" in str(host.view("status")["warnings"])
+    assert "IPv6 is switched off on wire" in warnings(host)
 
 
 PROGRAM = """

@@ -8,7 +8,8 @@ from ipaddress import ip_interface, ip_network
 from pathlib import Path
 
 import pytest
-from lab import Lab, assert_no_address_twice, run, until
+from daemons import until
+from lab import Lab, assert_no_address_twice, run
 
 pytestmark = pytest.mark.root
 

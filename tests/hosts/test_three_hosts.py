@@ -9,7 +9,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from lab import Host, Lab, assert_no_address_twice, entering, leases_of, rings_equal, run, until
+from daemons import until
+from lab import Host, Lab, assert_no_address_twice, entering, leases_of, rings_equal, run
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 import trio
-from lab import Lab, entering, run, until
+from daemons import until
+from lab import Lab, entering, run
 
 from ringipam.host.presence import Presence
 from ringipam.host.strangers import name_servers

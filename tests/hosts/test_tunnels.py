@@ -15,7 +15,8 @@ from threading import Event
 from typing import NamedTuple
 
 import pytest
-from lab import RINGIPAM, Lab, entering, run, until
+from daemons import until, warnings
+from lab import RINGIPAM, Lab, entering, run
 from rulesets import drop_foreign_addresses, forward_chain, nft
 from tunnelling import (
     INTERFACE,
@@ -160,7 +161,7 @@ def test_the_commands_show_the_tunnels(cloud: Cloud) -> None:
     assert f"the tunnels are on: {INTERFACE}" in shown
     assert all(other.endpoint in shown for other in others)
     assert f"dev {INTERFACE}" in host.cli("routes", "--no-test")
-    assert "tunnel" not in host.warnings()
+    assert "tunnel" not in warnings(host)
 
 
 def test_the_metrics_count_the_tunnels(cloud: Cloud) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from lab import until
+from daemons import until
 from reaching import connect, lease
 from tunnelling import (
     MARKS,

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from lab import RINGIPAM, Lab, entering, run, until
+from lab import RINGIPAM, Lab, entering, run
 from reaching import RANGES
 from routingdaemons import stopped
 from support.repeating import twice
@@ -41,6 +41,7 @@ from ringipam.model.lease import TUNNEL
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "releases"))
 
+from daemons import until, warnings
 from release import Release
 
 pytestmark = MARKS
@@ -130,8 +131,8 @@ def test_nobody_gets_tunnels_unasked_and_status_says_so(ring: Ring) -> None:
     assert [traces(host) for host in ring.hosts] == [[], []]
     assert "the tunnels are off" in founder.cli("tunnels")
     assert "ringipam_tunnels 0.0" in founder.http("GET", "/metrics")[1]
-    assert "tunnel" not in founder.warnings()
-    assert "nothing between containers is encrypted: run `ringipam tunnels on`" in joined.warnings()
+    assert "tunnel" not in warnings(founder)
+    assert "nothing between containers is encrypted: run `ringipam tunnels on`" in warnings(joined)
 
 
 def test_the_tunnels_stay_off_while_udp_is_blocked(ring: Ring) -> None:
@@ -174,7 +175,7 @@ def test_a_connection_outlasts_both_switches_and_nothing_is_left(ring: Ring) -> 
         await_device(ring, INTERFACE)
         with recording(ring.hosts[0]) as tunnelled:
             exchange(ends)
-        assert "tunnel" not in ring.hosts[1].warnings()
+        assert "tunnel" not in warnings(ring.hosts[1])
         assert ring.hosts[0].cli("tunnels", "off") == "the tunnels are off\n"
         await_direct(ring)
         exchange(ends)
@@ -217,10 +218,10 @@ def test_status_and_the_metrics_name_a_host_without_a_handshake(ring: Ring) -> N
     with without_udp(ring.lab):
         host.cli("tunnels", "on", "--force", "--timeout", "1")
 
-        until("a warning", lambda: "no tunnel leads to h2: no handshake: open UDP port 6783" in host.warnings(), WAIT_S)
+        until("a warning", lambda: "no tunnel leads to h2: no handshake: open UDP port 6783" in warnings(host), WAIT_S)
         assert 'ringipam_tunnel_hosts{state="no_handshake"} 1.0' in host.http("GET", "/metrics")[1]
 
-    until("the warning ends", lambda: "tunnel" not in host.warnings(), WAIT_S)
+    until("the warning ends", lambda: "tunnel" not in warnings(host), WAIT_S)
     await_device(ring, INTERFACE)
 
 
@@ -305,7 +306,7 @@ def test_a_host_with_routes_off_takes_no_part(shrinking: Sequence[TunnelHost], n
     assert "ringipam_tunnels 1.0" in host.http("GET", "/metrics")[1]
     assert "takes no part" in host.cli("tunnels")
     assert "takes no part" in first.cli("tunnels")
-    assert "tunnel" not in first.warnings() + host.warnings()
+    assert "tunnel" not in warnings(first) + warnings(host)
 
 
 def test_a_host_that_may_have_no_tunnel_frees_no_address_that_is_on_its_interface(tmp_path: Path) -> None:

@@ -9,7 +9,8 @@ from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 
 import pytest
-from lab import Host, Lab, entering, run, until
+from daemons import until
+from lab import Host, Lab, entering, run
 from reaching import PORT, opened, unreached
 from rulesets import BRIDGE, docker_28, docker_29, table
 

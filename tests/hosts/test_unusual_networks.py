@@ -11,7 +11,8 @@ from pathlib import Path
 from socket import create_connection, create_server
 
 import pytest
-from lab import RINGIPAM, Host, Lab, entering, run, until
+from daemons import until
+from lab import RINGIPAM, Host, Lab, entering, run
 from reaching import RANGES, connect, lease, opened, unreached
 
 from ringipam.kernel.namespaces import inside

@@ -21,7 +21,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from lab import RINGIPAM, START_S, Host, Lab, entering, run, until
+from daemons import until, warnings
+from lab import RINGIPAM, START_S, Host, Lab, entering, run
 from reaching import RANGES, connect, lease
 
 from ringipam.kernel.namespaces import inside
@@ -84,9 +85,6 @@ class TunnelHost(Host):
     def peer_keys(self) -> list[str]:
         return sorted(run(*self.apart, "wg", "show", INTERFACE, "peers").split())
 
-    def warnings(self) -> str:
-        return "\n".join(self.view("status")["warnings"])
-
     def device_towards(self, address: str) -> str:
         words = run(*self.inside, "ip", "route", "get", address, check=False).split()
         return words[words.index("dev") + 1] if "dev" in words else ""
@@ -125,7 +123,7 @@ def await_tunnels(hosts: Sequence[TunnelHost]) -> None:
             until("handshakes", lambda host=host, others=others: host.connected() >= others, WAIT_S)
             until("addresses", lambda host=host: len(host.tunnels()["addresses"]) == 2, WAIT_S)
         except AssertionError as error:
-            raise AssertionError(f"{host.name}: {error}: {host.tunnels()}\n{host.warnings()}") from None
+            raise AssertionError(f"{host.name}: {error}: {host.tunnels()}\n{warnings(host)}") from None
 
 
 def start_container(host: Host, holder: str = "web") -> Container:

@@ -238,7 +238,7 @@ async def test_requests_share_the_commit_that_follows_the_one_under_way() -> Non
         world.disk()
         await wait_all_tasks_blocked()
         assert first.answer == STATUS
-        assert not any(caller.answer for caller in others)
+        assert all(caller.answer is None for caller in others)
         assert [len(changes) for changes in world.commits] == [1, 4]
         world.disk()
 
@@ -263,7 +263,7 @@ async def test_of_several_callers_none_makes_the_others_wait_for_a_commit_of_its
 
     async with asking(world, callers=2) as callers:
         assert [len(changes) for changes in world.commits] == [2]
-        assert not any(caller.answer for caller in callers)
+        assert all(caller.answer is None for caller in callers)
         world.disk()
 
     assert all(caller.answer == STATUS for caller in callers)

@@ -17,6 +17,7 @@ from unittest.mock import Mock
 
 import pytest
 import trio
+from daemons import until_async
 
 import ringipam
 from ringipam import Config, Node, open_node
@@ -31,13 +32,6 @@ from ringipam.node.store.store import Store
 def alone(directory: Path, **more: Any) -> Config:
     settings = {"name": "host1", "listen": "127.0.0.1:0", "data_dir": directory / "data", **more}
     return Config("10.32.0.0/12", **settings)
-
-
-async def until(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Wait until `condition` is true, for what other tasks and hosts have to do first."""
-    with trio.fail_after(20):
-        while not await condition():
-            await trio.sleep(0.01)
 
 
 # ── the verbs ─────────────────────────────────────────────────────────────────────────────────────
@@ -149,7 +143,7 @@ async def test_a_warning_of_this_host_stands_in_status(tmp_path: Path, monkeypat
         async def warned() -> bool:
             return (await node.status())["warnings"] == ["a route is in the way"]
 
-        await until(warned)
+        await until_async(warned)
 
 
 # ── restarts ──────────────────────────────────────────────────────────────────────────────────────
@@ -309,13 +303,13 @@ async def test_a_full_disk_refuses_requests_says_why_and_recovers_by_itself(
         async def tried_again() -> bool:
             return failing.refused > 1
 
-        await until(tried_again)
+        await until_async(tried_again)
         failing.full = False
 
         async def ready() -> bool:
             return (await node.status())["state"] == "ready"
 
-        await until(ready)
+        await until_async(ready)
         assert await node.leases() == [kept], "what was not acknowledged is gone, what was is not"
         assert (await node.allocate("c2")).address != kept.address
 
@@ -411,7 +405,7 @@ async def agree(nodes: list[Node]) -> None:
         rings = [await node.ring() for node in nodes]
         return bool(rings[0]["cluster"]) and all(ring == rings[0] for ring in rings)
 
-    await until(same)
+    await until_async(same)
 
 
 async def test_two_nodes_share_a_range_over_tls(tmp_path: Path) -> None:
@@ -444,7 +438,7 @@ async def put_back(tmp_path: Path) -> AsyncIterator[tuple[Node, Node]]:
             await node.allocate("kept")
         shutil.copytree(data, earlier)
         async with open_node(second) as node:
-            await until(partial(linked, node))
+            await until_async(partial(linked, node))
             await node.allocate("forgotten")
         shutil.rmtree(data)
         earlier.rename(data)
@@ -454,7 +448,7 @@ async def put_back(tmp_path: Path) -> AsyncIterator[tuple[Node, Node]]:
             async def fenced() -> bool:
                 return (await node.status())["state"] == "fenced"
 
-            await until(fenced)
+            await until_async(fenced)
             yield first, node
 
 
@@ -483,7 +477,7 @@ async def test_a_node_that_begins_anew_is_known_to_the_others_before_it_is_back(
         async def known() -> bool:
             return successor in str(await first.peers())
 
-        await until(known)
+        await until_async(known)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(node.release, "kept")
             await trio.testing.wait_all_tasks_blocked(0.05)
@@ -513,7 +507,7 @@ async def test_a_node_that_was_away_is_heard_again(tmp_path: Path) -> None:
         async def seen() -> bool:
             return (await first.status())["peers"] == {"alive": 1, "suspect": 0, "dead": 0}
 
-        await until(seen)
+        await until_async(seen)
 
 
 async def test_a_wrong_password_is_visible_to_both_operators(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -532,7 +526,7 @@ async def test_a_wrong_password_is_visible_to_both_operators(tmp_path: Path, cap
             async def told() -> bool:
                 return "wrong password" in str((await second.status())["warnings"])
 
-            await until(told)
+            await until_async(told)
 
     closings = [text for _, level, text in caplog.record_tuples if level == logging.WARNING and "closed" in text]
     assert any("has another password or certificate" in text for text in closings)

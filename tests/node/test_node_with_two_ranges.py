@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from ipaddress import IPv4Address, IPv6Address, IPv6Network
 from pathlib import Path
 from typing import Any
 
 import pytest
-import trio
+from daemons import until_async
 
 import ringipam
 from ringipam import Config, Node, open_node
@@ -22,13 +22,6 @@ BOTH = (FOUR, SIX)
 def config(directory: Path, iprange: tuple[str, ...] = BOTH, **more: Any) -> Config:
     settings = {"name": "host1", "listen": "127.0.0.1:0", "data_dir": directory / "data", **more}
     return Config(iprange, **settings)
-
-
-async def until(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Wait until `condition` is true, for what other tasks and hosts have to do first."""
-    with trio.fail_after(30):
-        while not await condition():
-            await trio.sleep(0.02)
 
 
 @asynccontextmanager
@@ -163,7 +156,7 @@ async def test_a_host_without_a_range_joins_and_shares_all_of_them(tmp_path: Pat
         async def agreed() -> bool:
             return await first.ring() == await second.ring()
 
-        await until(agreed)
+        await until_async(agreed, 30)
         assert (await second.ring())["ranges"] == [FOUR, SIX]
         assert len(await first.leases(cluster=True)) == 20
 
@@ -204,7 +197,7 @@ async def test_a_newcomer_with_a_range_that_the_ring_does_not_have_is_refused_al
             async def refused() -> bool:
                 return (await third.status())["state"] == "refusing"
 
-            await until(refused)
+            await until_async(refused, 30)
             assert "fd99::/48" in str((await third.status())["reason"])
             for node in (first, second):
                 assert (await node.status())["state"] == "ready"
@@ -224,7 +217,7 @@ async def test_a_host_leaves_with_all_of_its_ranges(tmp_path: Path) -> None:
             ranges: Any = (await first.status())["ranges"]
             return [shown["owned"] for shown in ranges] == [1 << 20, 1 << 80]
 
-        await until(owns_everything)
+        await until_async(owns_everything, 30)
 
 
 async def test_a_node_knows_at_once_which_kinds_of_pools_its_plan_has(tmp_path: Path) -> None:

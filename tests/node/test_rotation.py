@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 import trio
 from cryptography import x509
+from daemons import until_async
 
 from ringipam import Config, Node, open_node
 from ringipam.core.members.links import Links
@@ -297,12 +298,6 @@ def test_a_certificate_near_its_end_is_warned_of(tmp_path: Path, life: int, age:
 # ── whole nodes ───────────────────────────────────────────────────────────────────────────────────
 
 
-async def until(condition: Callable[[], Awaitable[bool]]) -> None:
-    with trio.fail_after(20):
-        while not await condition():
-            await trio.sleep(0.01)
-
-
 async def links_up(node: Node, count: int) -> bool:
     peers = (await node.status())["peers"]
     return peers == {"alive": count, "suspect": 0, "dead": 0}
@@ -339,7 +334,7 @@ async def test_links_outlive_a_new_certificate_and_new_ones_use_it(
     async with AsyncExitStack() as stack:
         a = await stack.enter_async_context(open_node(config("a")))
         b = await stack.enter_async_context(open_node(config("b", a.listening)))
-        await until(lambda: links_up(b, 1))
+        await until_async(lambda: links_up(b, 1))
         unlinked = peers_whose_link_ends(monkeypatch)
 
         for name in ("a", "b"):
@@ -349,10 +344,10 @@ async def test_links_outlive_a_new_certificate_and_new_ones_use_it(
         async def taken_up() -> bool:
             return caplog.text.count("the credentials changed and are in use for new connections") == 2
 
-        await until(taken_up)
-        await until(lambda: links_up(b, 1))  # a late answer makes a peer suspect for a moment
+        await until_async(taken_up)
+        await until_async(lambda: links_up(b, 1))  # a late answer makes a peer suspect for a moment
         assert not unlinked
 
         after.issue(tmp_path / "c")
         c = await stack.enter_async_context(open_node(config("c", a.listening)))
-        await until(lambda: links_up(c, 2))
+        await until_async(lambda: links_up(c, 2))

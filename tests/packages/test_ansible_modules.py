@@ -14,7 +14,8 @@ from typing import Any
 
 import pytest
 import yaml
-from lab import Host, Lab, leases_of, until
+from daemons import until
+from lab import Host, Lab, leases_of
 from support.controllers import Controller, example, recap
 
 from packages.collection import SOURCE

@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 import yaml
+from daemons import until
 from debians import MARKS, Debian, System, build_package, clean_hosts
-from lab import entering, run, until
+from lab import entering, run
 from support.controllers import Controller, example, recap
 
 from packages.machine import next_release

@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from daemons import until
 from debians import (
     DOCKER_20,
     DOCKER_28,
@@ -29,7 +30,6 @@ from debians import (
     two_hosts,
     type_example,
 )
-from lab import until
 
 from packages.tools import ROOT
 

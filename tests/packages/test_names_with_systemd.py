@@ -13,13 +13,14 @@ from pathlib import Path
 import dns
 import pytest
 from debians import MARKS, ROUTER, Debian, Lan, System, build_package, two_hosts
-from lab import entering, until
+from lab import entering
 from support.lookers import COMPILERS, build_lookers
 
 from packages.machine import next_release
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "releases"))
 
+from daemons import until
 from release import Release
 
 pytestmark = [*MARKS, pytest.mark.feature("setup", "routes", "dns", "podman", "networks")]

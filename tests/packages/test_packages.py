@@ -17,7 +17,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from lab import until
 
 from benchmarks.upgrade import upgrade
 from packages import deb, image, system
@@ -26,6 +25,7 @@ from packages.tools import MACHINES, ROOT, VERSION, run, this_architecture
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "runtimes"))
 
+from daemons import until
 from engines import Podman
 from machine import PLUGINS, missing, powered
 

@@ -167,8 +167,8 @@ def launched(directory: Path, command: Sequence[str], socket: str) -> Iterator[P
     try:
         while True:
             with suppress(OSError):
-                ask(asked, "GET", "/healthz")
-                break
+                if ask(asked, "GET", "/healthz")[0]:  # any status will do
+                    break
             assert daemon.poll() is None, (directory / "log").read_text()
             time.sleep(0.02)
         yield asked

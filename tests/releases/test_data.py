@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from daemons import until
 from release import COMPATIBLE, Release
 from support.releases import with_features
-from write_data import Host, ask, running, schema, until
+from write_data import Host, ask, running, schema
 
 TODAY = (sys.executable, "-m", "ringipam")
 
@@ -60,7 +61,7 @@ def compare(hosts: Sequence[Host], release: Release, *, kept_for_devices: bool =
 
     Today all hosts keep the addresses of devices. Release 0.2 then shows these as users, not as leases of one host.
     """
-    until("all hosts are ready", lambda: all(host.is_ready(len(hosts) - 1) for host in hosts))
+    until("all hosts are ready", lambda: all(host.is_ready(len(hosts) - 1) for host in hosts), 60)
     for host in hosts:
         expected = release.expected[host.name]
         (ring,) = expected["rings"]

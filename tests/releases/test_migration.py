@@ -13,9 +13,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from daemons import until
 from effort import times
 from release import Release
-from write_data import Host, ask, until
+from write_data import Host, ask
 
 from ringipam import Config, open_node
 from ringipam.core.durable import Stored
@@ -108,10 +109,10 @@ def test_a_gateway_of_docker_stays_shared(release: Release, tmp_path: Path) -> N
     host = Host(release.program, tmp_path, "h1", "127.0.0.1:0", options=("--iprange", "10.32.0.0/20"))
     host.start()
     try:
-        until("it answers", host.answers)
+        until("it answers", host.answers, 60)
         options = {"RequestAddressType": "com.docker.network.gateway"}
         gateway = {"PoolID": "local:10.32.5.0/24", "Address": "", "Options": options}
-        until("Docker is served", host.docker.exists)
+        until("Docker is served", host.docker.exists, 60)
         ask(host.docker, "/IpamDriver.RequestAddress", gateway)
     finally:
         host.kill()

@@ -18,7 +18,8 @@ from write_data import schema
 sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
 
 from clients import Clients
-from lab import RINGIPAM, Host, Lab, leases_of, run, until
+from daemons import until
+from lab import RINGIPAM, Host, Lab, leases_of, run
 
 pytestmark = pytest.mark.root
 

@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
+from daemons import until
 from release import Release
-from write_data import Host, until
+from write_data import Host
 
 from ringipam import Client, Lease, NotFoundError, RingIpamError
 
@@ -99,7 +100,7 @@ class Cluster:
         host = Host(program, self._release.data, name, self._endpoints[name], *others, options=options)
         self.hosts[name] = host
         host.start()
-        until(f"{name} answers", host.answers)
+        until(f"{name} answers", host.answers, 60)
 
     def linked(self) -> bool:
         return all(host.json("status")["peers"]["alive"] == 2 for host in self.hosts.values())
@@ -117,20 +118,20 @@ def test_hosts_are_upgraded_one_by_one_under_load(release: Release, cluster: Clu
     names = ("h1", "h2", "h3")
     for name in names:
         cluster.start(name, release.program)
-    until("all know each other", cluster.linked)
+    until("all know each other", cluster.linked, 60)
     known = {lease["address"] for name in names for lease in release.expected[name]["leases"]}
     load = Load({name: host.socket for name, host in cluster.hosts.items()}, known)
     try:
         for name in names:
-            until("all hosts issue addresses", progress(load))
+            until("all hosts issue addresses", progress(load), 60)
             cluster.hosts[name].stop()
             cluster.start(name, TODAY)
-            until("all hosts issue addresses", progress(load))
+            until("all hosts issue addresses", progress(load), 60)
             if name != "h3":
                 with pytest.raises(AssertionError, match="nobody can be removed before"):
                     cluster.hosts[name].cli("remove-peer", "h3", "--off", "--yes")
-        until("all know each other", cluster.linked)
-        until("all hosts issue addresses", progress(load))
+        until("all know each other", cluster.linked, 60)
+        until("all hosts issue addresses", progress(load), 60)
     finally:
         load.stop()
 
@@ -138,16 +139,16 @@ def test_hosts_are_upgraded_one_by_one_under_load(release: Release, cluster: Clu
     for name, host in cluster.hosts.items():
         leases = host.json("list")["leases"]
         assert [lease for lease in release.expected[name]["leases"] if lease not in leases] == []
-        until(f"{name} has nothing to complain about", lambda host=host: not host.json("status")["warnings"])
+        until(f"{name} has nothing to complain about", lambda host=host: not host.json("status")["warnings"], 60)
         assert host.json("conflicts")["conflicts"] == []
-    until("one peer of each host owns everything", lambda: len(owners(cluster.hosts["h1"])) == 3)
+    until("one peer of each host owns everything", lambda: len(owners(cluster.hosts["h1"])) == 3, 60)
 
 
 def test_a_host_that_breaks_down_before_its_upgrade_is_removed_as_the_manual_says(cluster: Cluster) -> None:
     for name in ("h1", "h2"):
         cluster.start(name, TODAY)
     h1 = cluster.hosts["h1"]
-    until("h1 hears h2", lambda: "h2" not in str(h1.json("status")["warnings"]))
+    until("h1 hears h2", lambda: "h2" not in str(h1.json("status")["warnings"]), 60)
 
     assert "removed h3." in h1.cli("remove-peer", "h3", "--off", "--force", "--yes")
 

@@ -23,6 +23,10 @@ from typing import Any
 
 from release import RELEASES, Release
 
+sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
+
+from daemons import until
+
 View = dict[str, Any]
 
 WAIT_S = 60.0
@@ -56,15 +60,6 @@ def ask(path: Path, target: str, body: Mapping[str, object] | None = None) -> Vi
         raise AssertionError(f"{target}: {answer.status} {text}")
     found: View = json.loads(text)
     return found
-
-
-def until(what: str, condition: Callable[[], Any]) -> Any:
-    end = time.monotonic() + WAIT_S
-    while time.monotonic() < end:
-        if answer := condition():
-            return answer
-        time.sleep(0.2)
-    raise AssertionError(f"not within {WAIT_S} s: {what}")
 
 
 class Host:
@@ -155,7 +150,7 @@ def running(hosts: Sequence[Host]) -> Iterator[None]:
         for host in hosts:
             host.start()
         for host in hosts:
-            until(f"{host.name} answers", host.answers)
+            until(f"{host.name} answers", host.answers, WAIT_S)
         yield
         for host in hosts:
             host.stop()
@@ -176,7 +171,7 @@ def settle(hosts: Sequence[Host], *views: str) -> None:
             last, since = now, time.monotonic()
         return time.monotonic() > since + SETTLED_S
 
-    until("the rings are equal", settled)
+    until("the rings are equal", settled, WAIT_S)
 
 
 def seen_by(host: Host, *options: str) -> View:
@@ -373,7 +368,7 @@ def write_65d34e1(
         hosts[0].cli("prime")
         hosts[0].cli("apply", str(plan), "--yes")
         for host in hosts:
-            until(f"{host.name} has the plan", lambda host=host: host.json("export")["plan"])  # type: ignore[misc]
+            until(f"{host.name} has the plan", lambda host=host: host.json("export")["plan"], WAIT_S)  # type: ignore[misc]
         for host, other in zip(hosts, ("h2", "h3", "h1"), strict=True):
             _lease_all_classes(host, other)
             more(host)
@@ -457,7 +452,7 @@ def _add_names(hosts: Sequence[Host]) -> None:
     hosts[0].cli("names", "add", "gone", "gone-[a-f]{2}", "--pool", "team")
     hosts[0].cli("names", "remove", "gone")
     for host in hosts:
-        until(f"{host.name} has the set", lambda host=host: _states_of_sets(host) == ["active"])  # type: ignore[misc]
+        until(f"{host.name} has the set", lambda host=host: _states_of_sets(host) == ["active"], WAIT_S)  # type: ignore[misc]
     hosts[1].cli("names", "claim", "web-042", "user:db")
     for host in hosts:
         host.cli("names", "lease", "web", f"{host.name}-named")
@@ -474,7 +469,7 @@ def _keep_pods(hosts: Sequence[Host]) -> None:
         labels = {f"ringipam.{key}": value for key, value in pod.items()}
         wanted = {"id": f"{host.name}-sandbox", "subnets": ["10.32.0.0/20"], "labels": labels}
         ask(host.socket, "/v1/leases/all", wanted)
-    until("the addresses are kept", lambda: len(hosts[0].json("kept", "list")["kept"]) == len(hosts))
+    until("the addresses are kept", lambda: len(hosts[0].json("kept", "list")["kept"]) == len(hosts), WAIT_S)
     hosts[0].cli("kept", "forget", "db/pg-h3")
 
 
@@ -497,7 +492,7 @@ def write_aa07e0e(release: Release, directory: Path) -> View:
         tables.write_text(TABLES)
         hosts[0].cli("range", "add", "10.40.0.0/22", "--yes")  # Docker's blocks can lie anywhere in the first range
         hosts[0].cli("apply", str(tables), "--merge", "--yes")
-        until("all hosts have the tables", lambda: all("keep" in host.json("export")["plan"] for host in hosts))
+        until("all hosts have the tables", lambda: all("keep" in host.json("export")["plan"] for host in hosts), WAIT_S)
         _add_tokens(hosts[0])
         _add_names(hosts)
         _keep_pods(hosts)

@@ -14,7 +14,8 @@ from io import BytesIO
 from pathlib import Path
 from typing import Any
 
-from lab import RINGIPAM, until
+from daemons import until
+from lab import RINGIPAM
 from libcni import Attachment, Runtime
 from machine import PLUGINS, Machine, Running
 

@@ -19,7 +19,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from lab import Host, Lab, run, until
+from daemons import until
+from lab import Host, Lab, run
 
 PLUGINS = Path("/usr/lib/cni")
 

@@ -9,8 +9,9 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
+from daemons import until
 from engines import Containerd, conflist, install, install_ours
-from lab import assert_no_address_twice, until
+from lab import assert_no_address_twice
 from machine import Machine, Site
 
 pytestmark = [

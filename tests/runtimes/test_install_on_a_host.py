@@ -14,8 +14,9 @@ from typing import Any
 
 import pytest
 import yaml
+from daemons import until
 from engines import install_standard_plugins
-from lab import RINGIPAM, START_S, entering, run, until
+from lab import RINGIPAM, START_S, entering, run
 from libcni import Attachment, Runtime
 from machine import PLUGINS, Machine, Site, powered
 

@@ -16,8 +16,9 @@ from typing import Any
 import grpc
 import pytest
 from cri import Kubelet, Pod
+from daemons import until
 from engines import Containerd, collect_garbage, conflist, install
-from lab import assert_no_address_twice, until
+from lab import assert_no_address_twice
 from machine import Machine, Site
 
 pytestmark = [

@@ -9,8 +9,8 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 from cluster import Cluster
+from daemons import until
 from installed import DAEMONS, IMAGE, INSTALL, NEEDS, PAGE, Pod, follow, leased, password, pods_of, write_values
-from lab import until
 from machine import Machine, powered
 
 pytestmark = [pytest.mark.root, pytest.mark.needs(*NEEDS), pytest.mark.feature("nodes")]

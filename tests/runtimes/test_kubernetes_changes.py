@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from cluster import Cluster
+from daemons import until
 from installed import (
     DAEMONS,
     IMAGE,
@@ -23,7 +24,6 @@ from installed import (
     pods_of,
     write_values,
 )
-from lab import until
 from machine import Machine, Site
 from manifest import MANIFEST
 

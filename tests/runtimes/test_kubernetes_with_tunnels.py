@@ -7,8 +7,8 @@ from functools import partial
 
 import pytest
 from cluster import Cluster
+from daemons import until
 from installed import IMAGE, NEEDS, Pod, ask, follow, pods_of, write_values
-from lab import until
 from machine import Site
 from rulesets import drop_foreign_addresses
 

@@ -8,8 +8,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from daemons import until
 from engines import install
-from lab import run, until
+from lab import run
 from libcni import VERSIONS, Attachment, PluginError, Runtime
 from machine import Machine
 

@@ -9,8 +9,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from daemons import until
 from engines import Podman, collect_garbage, conflist, install, install_ours
-from lab import assert_no_address_twice, until
+from lab import assert_no_address_twice
 from machine import Machine, Site
 
 pytestmark = [

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
+from support.verbs import submit
 
 import sim.runs.run
 import sim.world.cluster
@@ -229,7 +230,7 @@ def test_ranges_whose_owner_is_off_are_allowed_for() -> None:
 @pytest.mark.parametrize(("whole", "stays"), [("10.0.0.0/27", True), ("10.0.0.0/24", False)])
 def test_ranges_of_a_host_with_few_free_addresses_are_allowed_for(whole: str, stays: bool) -> None:
     world = World(hosts=1, address_range=whole, init="consensus=1")
-    world.ask("h1", Prime(10_000))
+    submit(world, "h1", Prime(10_000))
     world.run_for(10_000)
     start = world.address_range.start
 

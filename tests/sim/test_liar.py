@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.verbs import submit
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, Leased
@@ -22,7 +23,7 @@ def lied_to(kind: str, seed: int) -> tuple[World, Liar, dict[str, Intervals]]:
     """Three working hosts that had a liar among them for a while, and the ranges that each possessed before."""
     world = World(seed, hosts=3, address_range="10.32.0.0/12", checked=False)
     for name in world.hosts:
-        world.ask(name, Allocate("first", None, 10_000))
+        submit(world, name, Allocate("first", None, 10_000))
     world.run_for(8_000)
     before = {}
     for host in world.members():

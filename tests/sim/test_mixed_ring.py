@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from support.verbs import restart, submit, until
 
 import sim.world.releases
 from ringipam.api.cluster import Apply, Prime
@@ -51,8 +52,8 @@ def mixed_world(archive: str, hosts: str, *, dial: dict[str, list[str]] | None =
     for host, release in zip(world.hosts.values(), hosts, strict=True):
         host.core = world.released if release == "r" else None
         host.start()
-    world.ask("h1", Prime(10_000))
-    assert world.run_until(lambda: world.converged, 30_000)
+    submit(world, "h1", Prime(10_000))
+    until(world, lambda: world.converged, 30_000)
     return world
 
 
@@ -129,7 +130,7 @@ def test_no_module_of_the_release_uses_one_of_today(archive: str) -> None:
 def test_hosts_of_the_release_run_the_rules_of_its_features(archive: str) -> None:
     world = mixed_world(archive, "rt")
 
-    world.ask("h1", import_module("ringipam.features.machines.requests").PutMachine("nas", "02:00:5e:10:00:01"))
+    submit(world, "h1", import_module("ringipam.features.machines.requests").PutMachine("nas", "02:00:5e:10:00:01"))
     world.run_for(5_000)
 
     peer = world.hosts["h2"].peer
@@ -149,7 +150,7 @@ def test_a_new_kind_of_message_is_ignored_by_the_release(archive: str, monkeypat
 
     monkeypatch.setattr(sim.world.releases, "encode", newer)
     world = mixed_world(archive, "trt")
-    world.ask("h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
+    submit(world, "h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
     world.run_for(10_000)
 
     assert world.converged
@@ -198,7 +199,7 @@ def test_documents_of_the_address_plan_have_exactly_the_fields_of_release_0_2() 
 def test_a_host_of_the_release_applies_a_plan(archive: str) -> None:
     world = mixed_world(archive, "rt")
 
-    world.ask("h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
+    submit(world, "h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
     world.run_for(5_000)
 
     assert [[*host.peer.shared.plan.pool] for host in world.hosts.values()] == [["pods"]] * 2
@@ -206,7 +207,7 @@ def test_a_host_of_the_release_applies_a_plan(archive: str) -> None:
 
 def test_release_0_2_waits_as_long_for_routes_although_its_default_is_shorter() -> None:
     world = mixed_world(ARCHIVES["0.2"], "rt")
-    world.ask("h2", Apply(Plan({"edge": Pool("10.60.0.0/24", unique_by="routes")})))
+    submit(world, "h2", Apply(Plan({"edge": Pool("10.60.0.0/24", unique_by="routes")})))
     world.run_for(5_000)
 
     assert [host.peer.shared.plan.pool["edge"].settle for host in world.hosts.values()] == [plan.SETTLE_S] * 2
@@ -218,25 +219,24 @@ def test_the_release_issues_addresses_of_an_unmanaged_pool_with_a_new_field(
 ) -> None:
     monkeypatch.setattr(plan, "Pool", NewerPool)
     world = mixed_world(archive, "rt")
-    world.ask("h2", Apply(Plan({"pods": NewerPool("10.0.0.0/24", managed=False, shelf=shelf)})))
+    submit(world, "h2", Apply(Plan({"pods": NewerPool("10.0.0.0/24", managed=False, shelf=shelf)})))
     world.run_for(5_000)
     peers = [host.peer for host in world.hosts.values()]
     assert [[*peer.shared.plan.pool] for peer in peers if peer] == [[] if shelf else ["pods"], ["pods"]]
 
     issues = pytest.raises(Violation, match=r"PoolsAreRespected: .* which is withheld")
     with issues if shelf else nullcontext():
-        world.ask("h1", Allocate("c1", parse_cidr("10.0.0.0/24"), 5_000))
+        submit(world, "h1", Allocate("c1", parse_cidr("10.0.0.0/24"), 5_000))
 
 
 def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on(archive: str) -> None:
     """h3 is linked with h2 only, which runs the release."""
     world = mixed_world(archive, "trt", dial={"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]})
     world.crash("h3")
-    world.ask("h1", Apply(NewerPlan()))
+    submit(world, "h1", Apply(NewerPlan()))
     world.run_for(5_000)
     world.crash("h1")
-    world.crash("h2")
-    world.restart("h2")
+    restart(world, "h2")
     world.restart("h3")
     world.run_for(20_000)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, TextIO
 
 import pytest
+from support.verbs import submit
 
 import sim.runs.run
 from ringipam.api.leases import Allocate, Leased
@@ -217,7 +218,7 @@ def test_faults_crashes_and_pauses_are_told() -> None:
 
 def test_while_a_host_is_down_its_view_is_what_its_disk_says() -> None:
     world, recorder = recorded(hosts=3)
-    world.ask("h1", Allocate("c1", None, 5_000))
+    submit(world, "h1", Allocate("c1", None, 5_000))
     world.run_for(4_000)
     world.crash("h1")
     world.run_for(1_000)
@@ -244,7 +245,7 @@ def test_a_message_that_was_lost_has_no_arrival() -> None:
 
 def test_hostile_text_cannot_leave_its_place() -> None:
     world, recorder = recorded(hosts=1, init=lambda _: "alone")
-    world.ask("h1", Allocate(HOSTILE, None, 5_000))
+    submit(world, "h1", Allocate(HOSTILE, None, 5_000))
     world.run_for(1_000)
 
     page = page_of(recorder, violation=f"Some{HOSTILE}: {HOSTILE}", title=HOSTILE)

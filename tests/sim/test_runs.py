@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
+from support.verbs import submit
 
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.model.address import address_text
@@ -70,7 +71,7 @@ def test_what_was_tidied_up_a_moment_before_the_end_may_still_be_on_its_way() ->
     def move() -> None:
         owner = world.owner_of(address_text(address))
         asker = next(name for name in world.hosts if name != owner)
-        world.ask(asker, ClaimAddress("c", address, world.address_range.prefix_len, 1_000))
+        submit(world, asker, ClaimAddress("c", address, world.address_range.prefix_len, 1_000))
 
     world.loop.after(24_000 + REST_MS - 15, move)
 

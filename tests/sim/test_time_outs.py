@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer, submit
 from support.worlds import world_of
 
 from ringipam.api.host import LookAround, ToSearch
@@ -29,7 +30,7 @@ class Searcher(Checker):
 
     def look(self, searched: list[int]) -> None:
         self.searches += bool(searched)
-        self.world.ask("h1", LookAround((NETWORK,), (), {}, dict.fromkeys(searched, "")))
+        submit(self.world, "h1", LookAround((NETWORK,), (), {}, dict.fromkeys(searched, "")))
 
     def answered(self, request: Request) -> None:
         if isinstance(request.answer, ToSearch):

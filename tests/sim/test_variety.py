@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 import pytest
+from support.verbs import submit, until
 
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.leases import listing
@@ -56,8 +57,8 @@ LINE = {"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]}
 def line() -> World:
     """Three hosts in a line, of which the first owns the whole ring."""
     world = World(hosts=3, init=lambda name: "alone" if name == "h1" else "observer", linked=LINE)
-    world.ask("h1", Allocate("first", None, 5_000))
-    assert world.run_until(lambda: world.converged, 20_000)
+    submit(world, "h1", Allocate("first", None, 5_000))
+    until(world, lambda: world.converged, 20_000)
     return world
 
 
@@ -77,7 +78,7 @@ def test_if_the_host_between_them_is_gone_for_good_they_are_linked() -> None:
 
     world.orders.kill(world.hosts["h2"])
 
-    assert world.run_until(lambda: world.network.linked("h1", "h3"), 20_000)
+    until(world, lambda: world.network.linked("h1", "h3"), 20_000)
 
 
 def test_small_limits_end_with_the_run() -> None:

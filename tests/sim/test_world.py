@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.verbs import answer, submit, until
 
 from ringipam.api.cluster import Rejoin
 from ringipam.api.leases import Allocate, Leased
@@ -12,7 +13,7 @@ from ringipam.core.rng import Rng
 from ringipam.core.wire.members import Introduced
 from ringipam.core.wire.space import Grant
 from ringipam.errors import NoSpaceError, RequestTimeoutError
-from sim.world.cluster import Request, World
+from sim.world.cluster import World
 from sim.world.disk import Disk
 from sim.world.loop import Loop
 
@@ -23,14 +24,9 @@ OWNED_BY_H3 = "10.0.0.56"
 def formed(seed: int = 7, hosts: int = 3, address_range: str = "10.0.0.0/26") -> World:
     """A world in which every host has the ring."""
     world = World(seed=seed, hosts=hosts, address_range=address_range, init=f"consensus={hosts}")
-    world.ask("h1", Allocate("first", None, 10_000))
-    assert world.run_until(lambda: world.converged, 20_000)
+    submit(world, "h1", Allocate("first", None, 10_000))
+    until(world, lambda: world.converged, 20_000)
     return world
-
-
-def answer_of(world: World, request: Request) -> object:
-    assert world.run_until(lambda: not request.open, 60_000)
-    return request.answer
 
 
 # ── disks ─────────────────────────────────────────────────────────────────────────────────────────
@@ -84,9 +80,9 @@ def test_a_disk_that_fails_refuses_who_waits_and_the_host_goes_on_when_it_is_wel
     world.hosts["h1"].disk.failing = True
 
     refused = world.ask("h1", Allocate("c1", None, 5_000))
-    assert world.run_until(lambda: refused.lost, 5_000)
+    until(world, lambda: refused.lost, 5_000)
     world.heal()
-    served = answer_of(world, world.ask("h1", Allocate("c1", None, 5_000)))
+    served = answer(world, "h1", Allocate("c1", None, 5_000), limit_ms=60_000)
 
     assert isinstance(served, Leased)
 
@@ -99,9 +95,9 @@ def test_a_host_can_crash_behind_a_commit_and_before_what_follows_from_it_is_see
     world.hosts["h1"].crash_in = 0
 
     request = world.ask("h1", Allocate("c1", None, 5_000))
-    assert world.run_until(lambda: request.lost, 5_000)
+    until(world, lambda: request.lost, 5_000)
     world.restart("h1")
-    again = answer_of(world, world.ask("h1", Allocate("c1", None, 5_000)))
+    again = answer(world, "h1", Allocate("c1", None, 5_000), limit_ms=60_000)
 
     assert request.answered_ms is None
     assert isinstance(again, Leased)
@@ -114,8 +110,9 @@ def test_a_pause_keeps_answers_back_too() -> None:
     request = world.ask("h1", Allocate("c1", None, 5_000))
     resumes = host.paused_until = world.loop.now + 1_000
 
-    answer_of(world, request)
+    until(world, lambda: not request.open, 60_000)
 
+    assert isinstance(request.answer, Leased)
     assert request.answered_ms is not None
     assert request.answered_ms >= resumes
 
@@ -128,7 +125,8 @@ def test_a_caller_leaves_only_while_nothing_is_decided() -> None:
     world.cancel(request)
 
     assert not request.cancelled
-    assert isinstance(answer_of(world, request), Leased)
+    until(world, lambda: not request.open, 60_000)
+    assert isinstance(request.answer, Leased)
 
 
 # ── links ─────────────────────────────────────────────────────────────────────────────────────────
@@ -177,9 +175,9 @@ def test_the_message_named_is_lost_once() -> None:
     world.run_for(1_000)
     world.drop_next(Grant)
 
-    answer = answer_of(world, world.ask(others[0], Allocate("c1", subnet, 30_000)))
+    found = answer(world, others[0], Allocate("c1", subnet, 30_000), limit_ms=60_000)
 
-    assert isinstance(answer, Leased), "the search goes on, or the grant arrives by gossip"
+    assert isinstance(found, Leased), "the search goes on, or the grant arrives by gossip"
 
 
 def test_hosts_apart_answer_in_time_and_agree_when_they_are_together_again() -> None:
@@ -188,14 +186,14 @@ def test_hosts_apart_answer_in_time_and_agree_when_they_are_together_again() -> 
         world.cut("h1", other)
     request = world.ask("h1", Allocate("c1", world.subnet(f"{OWNED_BY_H3}/30"), 3_000))
 
-    answer = answer_of(world, request)
+    until(world, lambda: not request.open, 60_000)
     world.heal()
 
     assert world.owner_of(OWNED_BY_H3) == "h3"
-    assert isinstance(answer, NoSpaceError | RequestTimeoutError)
+    assert isinstance(request.answer, NoSpaceError | RequestTimeoutError)
     assert request.answered_ms is not None
     assert request.answered_ms <= request.asked_ms + 3_000
-    assert world.run_until(lambda: world.converged, 20_000)
+    until(world, lambda: world.converged, 20_000)
     world.finish()
 
 
@@ -208,15 +206,15 @@ def test_operators_also_remove_a_peer_that_a_host_was_about_to_become(lost: bool
     world = formed()
     host = world.hosts["h3"]
     former, earlier = host.settings.peer, host.disk.read()
-    answer_of(world, world.ask("h3", Allocate("c1", None, 5_000)))
+    answer(world, "h3", Allocate("c1", None, 5_000), limit_ms=60_000)
     world.run_for(3_000)
     world.crash("h3")
     world.went_back(host, earlier, "its disk was put back")
     world.restart("h3")
-    assert world.run_until(lambda: bool(host.fenced), 10_000)
+    until(world, lambda: bool(host.fenced), 10_000)
     fenced = host.disk.read()
     world.network.unsaid = frozenset({Introduced})
-    answer_of(world, world.ask("h3", Rejoin(drop_leases=False)))
+    answer(world, "h3", Rejoin(drop_leases=False), limit_ms=60_000)
     successor = host.disk.durable.meta["successor"]
     world.crash("h3")
     if lost:

@@ -8,8 +8,9 @@ from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
 from sim.features.machines.daemon import Servers
 from sim.world.cluster import World
-from support.holders import answer, leased
+from support.holders import leased
 from support.two_rings import MAC, two_rings
+from support.verbs import answer
 
 NET = parse_cidr("10.1.0.0/29")
 

@@ -7,12 +7,13 @@ from ringipam.api.leases import Allocate
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
 from sim.world.cluster import World
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer, submit
 
 
 def look(world: World, *own: int) -> None:
     """The daemon of h3 says which addresses are on its interfaces."""
-    world.ask("h3", LookAround((), (), dict.fromkeys(own, OWN), {}))
+    submit(world, "h3", LookAround((), (), dict.fromkeys(own, OWN), {}))
     world.run_for(7_000)
 
 

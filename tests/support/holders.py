@@ -6,19 +6,14 @@ from typing import Any
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
-from ringipam.api.request import Answer, Verb
+from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.model.address import parse_address
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Group, Plan
 from sim.actors.operators import RENAMED
 from sim.world.cluster import World
-
-
-def answer(world: World, host: str, verb: Verb, limit_ms: int = 40_000) -> Answer:
-    request = world.ask(host, verb)
-    world.run_until(lambda: not request.open, limit_ms)
-    return request.answer
+from support.verbs import answer, answer_or_refusal
 
 
 def leased(found: object) -> Lease:
@@ -36,7 +31,7 @@ def allocate_all(world: World, *hosts: str) -> dict[str, str]:
     """Allocate on these hosts until they find no free address. Returns each new address with its holder."""
     found: dict[str, str] = {}
     for host in hosts:
-        while isinstance(got := answer(world, host, Allocate(f"{host}-{len(found)}", None, 5_000)), Leased):
+        while isinstance(got := answer_or_refusal(world, host, Allocate(f"{host}-{len(found)}", None, 5_000)), Leased):
             found[str(got.lease.address)] = got.lease.id
     return found
 
@@ -45,11 +40,6 @@ def in_doubt(world: World, host: str) -> list[str]:
     """The first address of each conflict that a host shows."""
     found: Any = answer(world, host, ShowConflicts())
     return [conflict["first"] for conflict in found["conflicts"]]
-
-
-def cut_off(world: World, host: str) -> None:
-    for other in sorted(world.hosts.keys() - {host}):
-        world.cut(host, other)
 
 
 def miss_a_plan(world: World, before: Plan, after: Plan) -> None:
@@ -72,4 +62,4 @@ def confirm_renamed(world: World) -> None:
 
 
 def lease_for(world: World, host: str, verb: Verb) -> Lease:
-    return leased(answer(world, host, verb))
+    return leased(answer(world, host, verb, limit_ms=40_000))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.api.cluster import RemovePeers
 from sim.world.cluster import World
-from support.holders import cut_off
+from support.verbs import cut_off, submit, until
 from support.worlds import world_of
 
 
@@ -17,8 +17,8 @@ def about_to_announce(world: World) -> World:
     world.crash("h3")
     world.run_for(20_000)
     target, h1 = world.hosts["h3"].settings.peer, world.hosts["h1"]
-    world.ask("h1", RemovePeers((target,), 20_000, off=True))
-    world.run_until(lambda: h1.peer.state.members.gone(target), 10_000)
+    submit(world, "h1", RemovePeers((target,), 20_000, off=True))
+    until(world, lambda: h1.peer.state.members.gone(target), 10_000)
     return world
 
 

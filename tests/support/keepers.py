@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from sim.world.cluster import World
-from support.holders import answer, leased
+from support.holders import leased
 from support.solo import ip
 from support.two_rings import FAR, GIVEN_UP, STAYS, give_up, two_rings
+from support.verbs import answer
 
 
 def issued_while_cut_off(wait_ms: int) -> World:

@@ -10,15 +10,6 @@ from sim.world.cluster import World
 from support.late_replicas import lose
 
 
-def lose_disk(world: World, run_ms: int) -> None:
-    host = world.hosts["h2"]
-    world.crash("h2")
-    world.run_for(3_000)
-    world.lose_disk(host, parse_init("observer", host.settings.dial))
-    world.restart("h2")
-    world.run_for(run_ms)
-
-
 def backup_returns_after_a_lost_disk(world: World) -> Callable[[], None]:
     """Take a backup of h2 now. The result puts it back, whichever peer h2 is by then."""
     host = world.hosts["h2"]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from ringipam.api.leases import Allocate, Leased
 from sim.world.cluster import World
-from support.worlds import SOON_MS, answer, world_of
+from support.verbs import answer
+from support.worlds import SOON_MS, world_of
 
 OTHERS = "h1", "h3", "h4"
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
 from sim.world.cluster import World
-from support.worlds import allocate, answer, copies_of
+from support.verbs import answer, submit
+from support.worlds import allocate, copies_of
 
 
 def parted_replicas(*, is_whole: bool, class_: str = "container") -> tuple[World, Stored]:
@@ -27,7 +28,7 @@ def parted_replicas(*, is_whole: bool, class_: str = "container") -> tuple[World
         world.crash("h1")
     world.restart("h3")
     for number in range(40):
-        world.ask("h2", Allocate(f"later{number}", None, 5_000, class_=class_))
+        submit(world, "h2", Allocate(f"later{number}", None, 5_000, class_=class_))
         if world.run_until(lambda: len(copies_of(world, "h2")["h3"]) > 2, 300):
             break
     world.crash("h3")

@@ -9,7 +9,8 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.model.lease import VIA
 from sim.world.cluster import World
 from support.blocks import lost
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer
 
 
 def claim(world: World, holder: str, **more):

@@ -7,7 +7,7 @@ from ringipam.features.machines.requests import AddressMachine, PutMachine, Remo
 from ringipam.model.lease import Lease
 from sim.features.machines.daemon import POOL, begin
 from sim.world.cluster import World
-from support.holders import answer
+from support.verbs import answer
 
 OFFERED_MS = 630_000
 """`Settings.offered_ms`."""

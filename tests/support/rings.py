@@ -7,6 +7,7 @@ from ringipam.api.views import ShowConflicts
 from ringipam.core.wire.claims import Claim, Segment
 from sim.world.cluster import World
 from support.solo import Solo, ip
+from support.verbs import submit
 
 
 def segment(first: str, size: int, version: int, owner: str, writer: str) -> Segment:
@@ -24,6 +25,6 @@ def conflicts(solo: Solo) -> list[dict[str, object]]:
 def ring_of(hosts: int, *, address_range: str = "10.0.0.0/24", checked: bool = True) -> World:
     """A ring of h1, h2, …, each of which owns a share."""
     world = World(hosts=hosts, address_range=address_range, checked=checked)
-    world.ask("h1", Prime(60_000))
+    submit(world, "h1", Prime(60_000))
     world.run_for(5_000)
     return world

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 from ringipam import features
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
@@ -35,11 +36,12 @@ from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
+from support.verbs import Answering, Errors, accepted
 
 ME = "me.00000000aaaa"
 
 
-class Solo:
+class Solo(Answering):
     """A peer whose effects are carried out at once. Every commit succeeds, and all messages and answers are
     recorded."""
 
@@ -78,6 +80,7 @@ class Solo:
         self._links: dict[str, int] = {}
         self._greeted: dict[int, str] = {}
         self._requests = 0
+        self._submitted: dict[int, Errors] = {}
         self._starts = 0
         self.restart()
 
@@ -112,6 +115,8 @@ class Solo:
                 case Reply(request, answer):
                     self.answers[request] = as_json(answer)  # as a client sees it
                     self.structs[request] = answer
+                    if request in self._submitted:
+                        accepted(answer, self._submitted[request])
                 case Dial(address):
                     self.dialled.append(address)
                 case _:
@@ -166,7 +171,13 @@ class Solo:
         self.step(Asked(self._requests, verb))
         return self._requests
 
-    def answer(self, verb: Verb) -> Answer:
+    def submit(self, verb: Verb, *, may_fail: Errors = ()) -> None:
+        """Send a request without waiting. A refusal fails the test when it comes, unless `may_fail` names its kind."""
+        self._requests += 1
+        self._submitted[self._requests] = may_fail
+        self.step(Asked(self._requests, verb))
+
+    def answer_or_refusal(self, verb: Verb) -> Any:
         return self.answers[self.ask(verb)]
 
     def allocate(self, holder: str, subnet: str | None = None) -> Lease:

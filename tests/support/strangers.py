@@ -12,12 +12,13 @@ from ringipam.api.leases import Allocate, Leased
 from ringipam.api.request import Verb
 from ringipam.model.address import Cidr, parse_cidr
 from support.solo import Solo, ip
+from support.verbs import Answering
 
 NEAR = parse_cidr("10.0.0.0/24")
 PRINTER = "02:00:5e:00:00:01 on eth0"
 
 
-class Network:
+class Network(Answering):
     """The daemon's part: it searches for what the core asks, and other devices answer."""
 
     def __init__(
@@ -44,7 +45,7 @@ class Network:
             answers = {at: PRINTER if at in self.unleased else "" for at in answer.search}
         pytest.fail("the core never stops searching")
 
-    def answer(self, verb: Verb) -> Any:
+    def answer_or_refusal(self, verb: Verb) -> Any:
         """Ask for something that may wait for a search."""
         request = self.solo.ask(verb)
         if request not in self.solo.answers:

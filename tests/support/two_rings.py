@@ -9,7 +9,8 @@ from ringipam.api.leases import Allocate, Leased
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import Lease
 from sim.world.cluster import World
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer
 
 STAYS, GIVEN_UP = ("h1", "h2", "h3"), ("h4", "h5", "h6")
 MAC, OTHER = "02:00:5e:10:00:01", "02:00:5e:10:00:02"
@@ -37,7 +38,7 @@ def two_rings() -> tuple[World, Lease]:
 
 def user_outside(world: World) -> Lease:
     """Give a user an address in a range that only the ring of h4 has."""
-    assert isinstance(answer(world, "h4", AddRange(EXTRA, 10_000)), dict)
+    answer(world, "h4", AddRange(EXTRA, 10_000))
     return leased(answer(world, "h4", Allocate("user:bob", EXTRA, 10_000)))
 
 
@@ -46,6 +47,6 @@ def give_up(world: World, hosts: Sequence[str] = GIVEN_UP) -> None:
     for host in hosts:
         answer(world, host, Connect("h2:6783" if host == "h1" else "h1:6783"))
         world.run_for(3_000)
-        assert isinstance(answer(world, host, Rejoin()), dict)
+        answer(world, host, Rejoin())
         world.run_for(10_000)
     assert len({world.hosts[host].disk.durable.meta["cluster"] for host in ("h1", "h2", *hosts)}) == 1

@@ -8,11 +8,11 @@ from ipaddress import IPv4Address, IPv4Network
 
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import Allocate, Leased
-from ringipam.api.request import Answer, Verb
 from ringipam.core.recovery.replication import COPY_INTERVAL_MS
 from ringipam.model.lease import Lease
 from sim.world.cluster import World
 from sim.world.releases import ARCHIVES, released
+from support.verbs import answer, answer_or_refusal, until
 
 SOON_MS = COPY_INTERVAL_MS + 600
 
@@ -20,15 +20,9 @@ SOON_MS = COPY_INTERVAL_MS + 600
 def world_of(hosts: int = 4, copies: int = 2, address_range: str = "10.0.0.0/24", *, checked: bool = True) -> World:
     """Hosts that have formed a ring and know each other."""
     world = World(hosts=hosts, copies=copies, address_range=address_range, init=f"consensus={hosts}", checked=checked)
-    assert answer(world, "h1", Allocate("first", None, 5_000))
+    answer(world, "h1", Allocate("first", None, 5_000))
     world.run_for(4_000)
     return world
-
-
-def answer(world: World, host: str, verb: Verb) -> Answer:
-    request = world.ask(host, verb)
-    world.run_until(lambda: not request.open, 20_000)
-    return request.answer
 
 
 def allocate(world: World, host: str, holders: Iterable[str]) -> list[Lease]:
@@ -61,7 +55,7 @@ def filled(world: World, *hosts: str) -> None:
     """Allocate on these hosts until the range is full."""
     for host in hosts:
         for number in range(300):
-            if not isinstance(answer(world, host, Allocate(f"{host}-{number}", None, 3_000)), Leased):
+            if not isinstance(answer_or_refusal(world, host, Allocate(f"{host}-{number}", None, 3_000)), Leased):
                 break
 
 
@@ -81,5 +75,5 @@ def with_old_host(release: str = "0.3", address_range: str = "10.0.0.0/24") -> W
         host.core = core if host.name == "h3" else None
         host.start()
     answer(world, "h2", Prime(10_000))
-    assert world.run_until(lambda: world.converged, 30_000)
+    until(world, lambda: world.converged, 30_000)
     return world

@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from watched_engines import until
 
 from ringipam import Client
 from ringipam.kernel.namespaces import inside, processes
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "daemon"))
 
+from daemons import until
 from process import Daemon
 
 DOCS = Path(__file__).parent.parent.parent / "docs"
@@ -41,7 +41,7 @@ class Machine:
         self._environment = {**os.environ, "RINGIPAM_SOCKET": str(socket), "PYTHONPATH": os.getcwd()}
         self._runtimes: list[subprocess.Popen[bytes]] = []
         self._log = log
-        until(lambda: Path(f"/proc/{self._keeper.pid}/comm").read_text() == "sleep\n", "the machine is there")
+        until("the machine is there", lambda: Path(f"/proc/{self._keeper.pid}/comm").read_text() == "sleep\n", 60)
         self("sh", "-c", "mkdir -p /run/netns; mount -t tmpfs none /run/netns")
 
     def __call__(self, *command: str) -> str:
@@ -101,7 +101,7 @@ def test_containers_reach_each_other_and_give_their_addresses_back_when_they_end
     machine: Machine, client: Client
 ) -> None:
     web = machine.nsrun("web", "sleep", "600")
-    until(lambda: machine.up("web"), "web runs")
+    until("web runs", lambda: machine.up("web"), 60)
     [lease] = client.lookup("web")
 
     status = machine.nsrun("ping", "busybox", "ping", "-c", "1", "-w", "20", str(lease.address)).wait(60)
@@ -121,11 +121,11 @@ def test_what_a_killed_runtime_left_is_kept_while_it_runs_and_given_back_after(
     client.allocate("somebody-elses")
     for name in ("web", "db"):
         runtime = machine.nsrun(name, "sleep", "600")
-        until(lambda name=name: machine.up(name), f"{name} runs")
+        until(f"{name} runs", lambda name=name: machine.up(name), 60)
         runtime.kill()
         runtime.wait(60)
     os.kill(machine.up("db")[0], 9)
-    until(lambda: not machine.up("db"), "db is dead")
+    until("db is dead", lambda: not machine.up("db"), 60)
 
     patient = machine.nsrun("next", "true").wait(60)
     young = holders(client)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import trio
 from playing import FakeEngine
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer, answer_or_refusal, refusal
 from support.worlds import world_of
 from trio.testing import MockClock
 
@@ -35,7 +36,7 @@ async def test_the_end_of_a_container_does_not_release_what_another_host_has_cla
 
     class Second:
         async def ask(self, verb: Verb) -> Answer:
-            if isinstance(found := answer(world, "h2", verb), RingIpamError):
+            if isinstance(found := answer_or_refusal(world, "h2", verb), RingIpamError):
                 raise found
             return found
 
@@ -45,4 +46,4 @@ async def test_the_end_of_a_container_does_not_release_what_another_host_has_cla
         await engine.happen(CONTAINER, "destroy", None)
         await trio.sleep(1)
 
-    assert isinstance(answer(world, "h3", ClaimAddress("other", ADDRESS, 24, 5_000)), InUseError)
+    refusal(world, "h3", ClaimAddress("other", ADDRESS, 24, 5_000), InUseError)

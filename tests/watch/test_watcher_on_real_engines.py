@@ -10,12 +10,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from watched_engines import Docker, Podman, RealEngine, until
+from watched_engines import Docker, Podman, RealEngine
 
 from ringipam import Client
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "daemon"))
 
+from daemons import until
 from process import Daemon
 
 STRANGER = "5" * 64
@@ -65,7 +66,7 @@ def running(engine: RealEngine, client: Client, *options: str) -> str:
 
 def test_addresses_end_with_their_containers(engine: RealEngine, daemon: Daemon) -> None:
     with daemon.start() as client:
-        until(lambda: "watching the containers" in daemon.log, "the engine is watched")
+        until("the engine is watched", lambda: "watching the containers" in daemon.log, 60)
         client.allocate(STRANGER)
         created = engine.create()
         client.allocate(created)
@@ -74,9 +75,9 @@ def test_addresses_end_with_their_containers(engine: RealEngine, daemon: Daemon)
         engine("stop", "-t", "0", stopped)
         engine("restart", "-t", "0", restarted)
         engine("rm", "-f", removed)
-        until(lambda: removed not in holders(client), "what was removed has no address")
+        until("what was removed has no address", lambda: removed not in holders(client), 60)
         at_once = holders(client)
-        until(lambda: stopped not in holders(client), "what was stopped for the grace has none either")
+        until("what was stopped for the grace has none either", lambda: stopped not in holders(client), 60)
         later = holders(client)
 
     assert at_once == {STRANGER, created, stopped, restarted}
@@ -86,55 +87,55 @@ def test_addresses_end_with_their_containers(engine: RealEngine, daemon: Daemon)
 
 def test_what_happens_while_the_daemon_is_down_is_not_missed(engine: RealEngine, daemon: Daemon) -> None:
     with daemon.start() as client:
-        until(lambda: "watching the containers" in daemon.log, "the engine is watched")
+        until("the engine is watched", lambda: "watching the containers" in daemon.log, 60)
         client.allocate(STRANGER)
         stays, goes = running(engine, client), running(engine, client)
-        until(lambda: goes in seen_by(daemon), "both were seen")
+        until("both were seen", lambda: goes in seen_by(daemon), 60)
         daemon.kill()
 
     engine("rm", "-f", goes)
 
     with daemon.start() as client:
-        until(lambda: goes not in holders(client), "what went meanwhile has no address")
+        until("what went meanwhile has no address", lambda: goes not in holders(client), 60)
         assert holders(client) == {STRANGER, stays}
 
 
 def test_what_happens_while_the_engine_is_down_is_not_missed(engine: RealEngine, daemon: Daemon) -> None:
     with daemon.start() as client:
-        until(lambda: "watching the containers" in daemon.log, "the engine is watched")
+        until("the engine is watched", lambda: "watching the containers" in daemon.log, 60)
         client.allocate(STRANGER)
         options = () if isinstance(engine, Podman) else ("--restart", "always")
         stays, goes = running(engine, client, *options), running(engine, client)
-        until(lambda: goes in seen_by(daemon), "both were seen")
+        until("both were seen", lambda: goes in seen_by(daemon), 60)
 
         engine.kill()
-        until(lambda: "are not watched" in daemon.log, "the daemon has noticed")
+        until("the daemon has noticed", lambda: "are not watched" in daemon.log, 60)
         assert holders(client) == {STRANGER, stays, goes}
         if isinstance(engine, Podman):
             engine("rm", "-f", goes)  # Podman's commands need no service
         engine.start()
 
-        until(lambda: goes not in holders(client), "what went meanwhile has no address")
+        until("what went meanwhile has no address", lambda: goes not in holders(client), 60)
         assert holders(client) == {STRANGER, stays}
 
 
 @pytest.mark.parametrize("engine", [Docker], indirect=True)
 def test_a_claim_outlasts_a_start_of_docker_without_its_data(engine: Docker, daemon: Daemon) -> None:
     with daemon.start() as client:
-        until(lambda: "watching the containers" in daemon.log, "the engine is watched")
+        until("the engine is watched", lambda: "watching the containers" in daemon.log, 60)
         container = engine.create()
         client.claim(container, "10.213.9.9/16")
-        until(lambda: container in seen_by(daemon), "it was seen")
+        until("it was seen", lambda: container in seen_by(daemon), 60)
 
         engine.restart_with_other_data()
-        until(lambda: daemon.log.count("watching the containers") == 2, "the empty list was read")
+        until("the empty list was read", lambda: daemon.log.count("watching the containers") == 2, 60)
         assert holders(client) == {container}
 
         daemon.kill()
     engine.restart_with_other_data()
     engine("rm", container)
     with daemon.start() as client:
-        until(lambda: not holders(client), "the claim ends with the container")
+        until("the claim ends with the container", lambda: not holders(client), 60)
 
 
 # Podman restarts a container at once, so there is no pause that could be mistaken for its end.
@@ -143,15 +144,15 @@ def test_a_restart_policy_keeps_the_address_however_often_it_starts_the_containe
     engine: RealEngine, daemon: Daemon
 ) -> None:
     with daemon.start() as client:
-        until(lambda: "watching the containers" in daemon.log, "the engine is watched")
+        until("the engine is watched", lambda: "watching the containers" in daemon.log, 60)
         failing = engine.create("false", options=("--restart", "always"))
         client.allocate(failing)
         witness = running(engine, client)
 
         engine("start", failing)
         # The tenth pause takes 51 s, which is longer than the grace period.
-        until(lambda: int(engine("inspect", "-f", "{{.RestartCount}}", failing)) >= 8, "it has failed often")
+        until("it has failed often", lambda: int(engine("inspect", "-f", "{{.RestartCount}}", failing)) >= 8, 60)
         engine("stop", "-t", "0", witness)
-        until(lambda: witness not in holders(client), "a whole grace has passed")
+        until("a whole grace has passed", lambda: witness not in holders(client), 60)
 
         assert holders(client) == {failing}

@@ -8,9 +8,10 @@ import shutil
 import signal
 import subprocess
 import tarfile
-import time
 from abc import ABC, abstractmethod
 from pathlib import Path
+
+from daemons import until
 
 WAIT_S = 60.0
 CONTAINERS_CONF = """\
@@ -48,7 +49,7 @@ class RealEngine(ABC):
         self.socket.unlink(missing_ok=True)
         with (self.directory / "engine.log").open("ab") as log:
             self._process = subprocess.Popen(self._command(), stdout=log, stderr=log, env=self._environment)
-        until(self._answers, f"{self._command()[0]} answers")
+        until(f"{self._command()[0]} answers", self._answers, 60)
 
     def _answers(self) -> bool:
         assert self._process is not None
@@ -159,11 +160,3 @@ class Podman(RealEngine):
         configuration = self.directory / "containers.conf"
         configuration.write_text(CONTAINERS_CONF)
         return {**os.environ, "CONTAINERS_CONF": str(configuration)}
-
-
-def until(happened, what: str) -> None:  # type: ignore[no-untyped-def]
-    """Wait until `happened()` is true. Fail after a timeout."""
-    end = time.monotonic() + WAIT_S
-    while not happened():
-        assert time.monotonic() < end, f"not within {WAIT_S:.0f} s: {what}"
-        time.sleep(0.1)

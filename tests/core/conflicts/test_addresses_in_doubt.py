@@ -9,6 +9,7 @@ from support.lost_memory import HALF, entry, owner_of_all, removed, status, told
 from support.peers import B, C
 from support.rings import ring_of
 from support.solo import ME, Solo, claim, ip
+from support.verbs import submit, until
 
 from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, Leased
@@ -71,7 +72,7 @@ def test_what_an_operator_resolves_is_issued_again_and_the_rest_stays_in_doubt()
 
 
 def test_resolving_where_nothing_is_in_doubt_is_an_error() -> None:
-    assert isinstance(doubted().answer(Resolve(ip("10.0.0.9"), ip("10.0.0.10"))), NotFoundError)
+    doubted().refusal(Resolve(ip("10.0.0.9"), ip("10.0.0.10")), NotFoundError)
 
 
 @pytest.mark.parametrize(("take", "owner", "size"), [(False, B, 8), (True, ME, 9)])
@@ -109,16 +110,16 @@ def test_a_host_that_begins_anew_keeps_its_addresses_if_its_former_self_is_remov
     world.run_for(1_000)
     held = {str(request.answer.lease.address) for request in leased if isinstance(request.answer, Leased)}
     earlier = h3.disk.read()
-    world.ask("h3", Allocate("later", None, 5_000))
+    submit(world, "h3", Allocate("later", None, 5_000))
     world.run_for(5_000)
     world.crash("h3")
     world.went_back(h3, earlier, "its disk was put back")
     world.restart("h3")
-    assert world.run_until(lambda: bool(h3.fenced), 10_000)
+    until(world, lambda: bool(h3.fenced), 10_000)
     former = h3.settings.peer
     world.network.weather.delay_ms = (0, 0)  # so that the last messages of its former identity arrive
-    world.ask("h3", Rejoin())
-    assert world.run_until(lambda: h3.settings.peer != former, 5_000)
+    submit(world, "h3", Rejoin())
+    until(world, lambda: h3.settings.peer != former, 5_000)
     h3.wanted = False  # h3 stays down for the rest of the test
     world.run_for(10_000)
 

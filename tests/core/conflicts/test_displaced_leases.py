@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import allocate_all, answer, in_doubt, leased
+from support.holders import allocate_all, in_doubt, leased
 from support.two_rings import give_up, two_rings
+from support.verbs import answer, refusal, restart
 from support.worlds import world_of
 
 from ringipam.api.cluster import AddRange, Rejoin, RemovePeers, Resolve
@@ -70,7 +71,7 @@ def test_a_block_is_named_as_a_whole_and_no_part_of_it_is_resolved_before_it_has
     assert advice(world).startswith(f"net had {block.block} ")
 
     answer(world, "h1", Release("one"))
-    assert isinstance(answer(world, "h1", Resolve(block.at, block.at + 1, take=True)), RequestError)
+    refusal(world, "h1", Resolve(block.at, block.at + 1, take=True), RequestError)
     world.run_for(40_000)
     assert f"net had {block.block} " in advice(world)
 
@@ -82,7 +83,7 @@ def test_a_block_is_named_as_a_whole_and_no_part_of_it_is_resolved_before_it_has
 def test_no_conflict_is_resolved_before_one_of_the_two_holders_is_released(take: bool) -> None:
     world, forgotten = issued_again(Allocate("web", None, 5_000), "db")
 
-    assert "web may still use" in str(answer(world, "h1", Resolve(*forgotten.span, take=take)))
+    refusal(world, "h1", Resolve(*forgotten.span, take=take), RequestError, "web may still use")
 
     world.run_for(60_000)
     [conflict] = answer(world, "h1", ShowConflicts())["conflicts"]
@@ -95,7 +96,7 @@ def test_the_holder_that_is_not_released_keeps_the_address(stopped: str, running
     world, forgotten = issued_again(Allocate("web", None, 5_000), "db")
 
     assert [one.id for one in answer(world, "h1", Release(stopped, forgotten.at)).leases] == [stopped]
-    assert isinstance(answer(world, "h1", Resolve(*forgotten.span, take=True)), dict)
+    answer(world, "h1", Resolve(*forgotten.span, take=True))
 
     assert in_doubt(world, "h1") == []
     assert allocate(world, running).at == forgotten.at
@@ -106,7 +107,7 @@ def test_the_holder_that_is_not_released_keeps_the_address(stopped: str, running
 def test_a_release_ends_one_of_two_containers_whose_ids_are_their_address(labels: dict[str, str], step: str) -> None:
     world, forgotten = issued_again(Allocate(ANONYMOUS, None, 5_000, labels=labels), ANONYMOUS, labels=labels)
     assert step in advice(world)
-    assert isinstance(answer(world, "h1", Resolve(*forgotten.span, take=True)), RequestError)
+    refusal(world, "h1", Resolve(*forgotten.span, take=True), RequestError)
 
     answer(world, "h1", Release(forgotten.id))
 
@@ -126,7 +127,7 @@ def test_the_advice_for_several_holders_gives_one_step_at_a_time() -> None:
 def test_a_holder_that_got_the_same_address_again_need_not_be_released() -> None:
     world, forgotten = issued_again(Allocate("web", None, 5_000), "web")
 
-    assert isinstance(answer(world, "h1", Resolve(*forgotten.span, take=True)), dict)
+    answer(world, "h1", Resolve(*forgotten.span, take=True))
 
     assert in_doubt(world, "h1") == []
     assert allocate(world, "web").at == forgotten.at
@@ -138,9 +139,7 @@ def issued_again_before_a_late_replica(first: str, second: str) -> tuple[World, 
     allocate(world, "early")
     world.run_for(4_000)
     earlier = world.hosts["h1"].disk.read()
-    world.crash("h1")
-    world.restart("h1")
-    world.run_for(8_000)
+    restart(world, "h1", run_ms=8_000)
     world.crash("h3")
     forgotten = allocate(world, first)
     world.run_for(4_000)
@@ -201,7 +200,7 @@ def test_a_resolution_does_not_count_for_a_holder_that_becomes_known_after_it() 
     peer = world.hosts["h1"].peer
     assert peer is not None
     peer.disputes.possession.add_conflict(*forgotten.span, (world.hosts["h2"].settings.peer,), "", "h2 has reported it")
-    assert isinstance(answer(world, "h1", Resolve(*forgotten.span)), dict)
+    answer(world, "h1", Resolve(*forgotten.span))
 
     world.restart("h2")
     world.run_for(60_000)
@@ -245,7 +244,7 @@ def removed_by_mistake(world: World) -> None:
     world.network.cut_between(["h1"], ["h2", "h3"])
     world.run_for(20_000)
     peers = world.hosts["h1"].settings.peer, world.hosts["h1"].disk.durable.meta["former"]
-    assert isinstance(answer(world, "h2", RemovePeers(peers, 20_000, off=True)), dict)
+    answer(world, "h2", RemovePeers(peers, 20_000, off=True))
     world.network.mend_all()
     world.run_for(20_000)
 
@@ -254,12 +253,12 @@ def test_a_container_stays_named_when_its_host_rejoins() -> None:
     world, forgotten = issued_again(Allocate("web", None, 5_000), "db")
     removed_by_mistake(world)
 
-    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    answer(world, "h1", Rejoin())
     world.run_for(30_000)
     assert advice(world).startswith("web had ")
 
     answer(world, "h1", Release("db"))
-    assert isinstance(answer(world, "h1", Resolve(*forgotten.span, take=True)), dict)
+    answer(world, "h1", Resolve(*forgotten.span, take=True))
     world.run_for(60_000)
     assert leased(answer(world, "h1", Allocate("web", None, 5_000))).at == forgotten.at
     assert str(forgotten.address) not in allocate_all(world, "h1", "h2")
@@ -270,7 +269,7 @@ def test_a_rejoin_that_drops_the_leases_also_drops_a_container_without_one() -> 
     removed_by_mistake(world)
 
     assert "web" in [one["id"] for one in answer(world, "h1", Rejoin(drop_leases=True, dry_run=True))["leases"]]
-    assert isinstance(answer(world, "h1", Rejoin(drop_leases=True)), dict)
+    answer(world, "h1", Rejoin(drop_leases=True))
     world.run_for(30_000)
 
     assert in_doubt(world, "h1") == []
@@ -312,7 +311,7 @@ def test_a_container_stays_named_when_its_host_changes_to_another_ring(subnet: s
     assert "web had " in str(answer(world, "h5", ShowConflicts()))
 
     answer(world, "h5", Release("db"))
-    assert isinstance(answer(world, "h5", Resolve(*forgotten.span, take=True)), dict)
+    answer(world, "h5", Resolve(*forgotten.span, take=True))
     world.run_for(30_000)
     assert answer(world, "h5", Leases("web")).leases == (forgotten,)
     assert in_doubt(world, "h5") == []
@@ -323,9 +322,7 @@ def test_a_conflict_shows_that_an_old_disk_has_given_a_user_the_address_of_a_con
     world = world_of(hosts=3, checked=False)
     world.crash("h3")
     earlier = world.hosts["h1"].disk.read()
-    world.crash("h1")
-    world.restart("h1")
-    world.run_for(8_000)
+    restart(world, "h1", run_ms=8_000)
     web = leased(answer(world, "h1", Allocate("web", None, 5_000)))
     world.run_for(4_000)
     world.crash("h1")
@@ -344,7 +341,7 @@ def test_a_conflict_shows_that_an_old_disk_has_given_a_user_the_address_of_a_con
 
 def kept_after_take_and_reconcile(world: World, lease: Lease) -> list[int]:
     """The addresses that its holder has on h1 after the conflict is resolved, and `reconcile` lists no container."""
-    assert isinstance(answer(world, "h1", Resolve(lease.at, lease.at + 1, take=True)), dict)
+    answer(world, "h1", Resolve(lease.at, lease.at + 1, take=True))
     world.run_for(120_000)
     answer(world, "h1", Reconcile(frozenset(), 60_000))
     return [one.at for one in answer(world, "h1", Leases(lease.id)).leases]

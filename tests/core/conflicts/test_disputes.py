@@ -6,11 +6,12 @@ from unittest.mock import ANY
 
 import pytest
 from support.disputes import with_carried_leases
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
 from support.peers import B, C
 from support.removal import HALF, X, entry, gossip, member
 from support.rings import conflicts, segment
 from support.solo import ME, Solo, granted, ip, request
+from support.verbs import accepted, answer, submit
 
 from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
@@ -75,7 +76,7 @@ def test_a_removed_host_reports_its_leases_as_soon_as_it_hears_of_a_takeover() -
 
 
 def resolve(solo: Solo, first: str, last: str = "", *, take: bool = False) -> Answer:
-    return solo.answer(Resolve(ip(first), ip(last or first) + 1, take))
+    return solo.answer_or_refusal(Resolve(ip(first), ip(last or first) + 1, take))
 
 
 def test_an_owner_is_told_again_lest_a_conflict_was_resolved_too_early() -> None:
@@ -104,7 +105,7 @@ def test_what_somebody_still_holds_stays_in_doubt_although_an_operator_has_resol
     solo.hear(B)
 
     assert [entry["first"] for entry in conflicts(solo)] == ["10.0.0.5"]
-    issued = [solo.answer(Allocate(f"c{number}", None, 1_000)) for number in range(14)]
+    issued = [solo.answer(Allocate(f"c{number}", None, 1_000), may_fail=NoSpaceError) for number in range(14)]
     assert isinstance(issued[-1], NoSpaceError)
     assert "10.0.0.5" not in {str(lease.address) for lease in solo.stored.leases.values()}
 
@@ -114,7 +115,7 @@ def test_a_host_that_is_heard_once_after_a_partition_has_not_agreed_yet() -> Non
     solo = Solo("10.0.0.0/28")
     solo.link(B)
     solo.receive(B, Dispute(1, (Range(ip("10.0.0.5"), ip("10.0.0.6")),), ""))
-    resolve(solo, "10.0.0.5")
+    accepted(resolve(solo, "10.0.0.5"))
     solo.wait(60_000)
 
     solo.receive(B, Ping(1, Position("process", 1, 1)))
@@ -128,7 +129,7 @@ def test_an_address_that_was_in_doubt_rests_before_it_is_issued_though_no_other_
     solo = Solo("10.0.0.0/30", quarantine_ms=0)
     solo.link(B)
     solo.receive(B, Dispute(1, (Range(ip("10.0.0.1"), ip("10.0.0.3")),), ""))
-    resolve(solo, "10.0.0.1", "10.0.0.2")
+    accepted(resolve(solo, "10.0.0.1", "10.0.0.2"))
     solo.hear(B)
 
     number = solo.ask(Allocate("web", None, 60_000))
@@ -270,7 +271,7 @@ def test_taking_over_takes_what_is_in_doubt_and_leased_here() -> None:
     granted = solo.receive(B, request(1, solo, exact="10.0.0.5"))
     assert granted
 
-    resolve(solo, "10.0.0.0", "10.0.0.15", take=True)
+    accepted(resolve(solo, "10.0.0.0", "10.0.0.15", take=True))
 
     assert solo.peer.ring is not None
     owners = {
@@ -305,7 +306,7 @@ def test_a_host_with_many_leases_claims_more_of_them_at_once_after_a_rejoin() ->
     world = World(address_range="10.0.0.0/20", checked=False)
     first = leased(answer(world, "h1", Allocate("first", None, 9_000)))
     for number in range(1, 400):
-        world.ask("h1", ClaimAddress(f"d{number}", first.at + 2 * number, 20, 9_000))
+        submit(world, "h1", ClaimAddress(f"d{number}", first.at + 2 * number, 20, 9_000))
     world.run_for(9_000)
     world.crash("h1")
     world.run_for(20_000)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
 from support.keepers import granted_while_cut_off, issued_while_cut_off, part
 from support.two_rings import FAR, give_up
+from support.verbs import answer, answer_or_refusal
 
 from ringipam.api.cluster import Resolve
 from ringipam.api.leases import ClaimAddress, Leases
@@ -23,7 +24,7 @@ def test_s34_take_drops_no_user_if_the_message_with_its_lease_is_lost(wait_ms: i
     world.drop_next(StoreLasting)
     for _ in range(100):
         world.run_for(100)
-        if not isinstance(answer(world, "h4", Resolve(FAR[2], FAR[2] + 1, take=True)), NotReadyError):
+        if not isinstance(answer_or_refusal(world, "h4", Resolve(FAR[2], FAR[2] + 1, take=True)), NotReadyError):
             break
     world.run_for(60_000)
 
@@ -45,7 +46,7 @@ def test_s34_take_drops_no_user_if_the_message_with_the_claims_is_lost(seed: int
     world.drop_next(Ranges)
     for _ in range(1_000):
         world.run_for(10)
-        if not isinstance(answer(world, "h4", Resolve(address, address + 1, take=True)), NotReadyError):
+        if not isinstance(answer_or_refusal(world, "h4", Resolve(address, address + 1, take=True)), NotReadyError):
             break
     world.network.mend_all()
     world.run_for(60_000)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer
 
 from ringipam.api.leases import Allocate
 from ringipam.core.ownership import possession

@@ -6,10 +6,11 @@ import dataclasses
 
 import pytest
 from msgspec.structs import replace
-from support.conflicts import conflict, cut_off, remove
-from support.holders import allocate_all, answer, in_doubt, leased
+from support.conflicts import conflict, remove
+from support.holders import allocate_all, in_doubt, leased
 from support.lost_disks import OTHERS, user_forgotten
 from support.solo import ip
+from support.verbs import answer, answer_or_refusal, cut_off, lose_disk, refusal, restart
 from support.worlds import SOON_MS, allocate, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers, Resolve
@@ -19,7 +20,7 @@ from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, Why
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.space import Dispute
-from ringipam.errors import RequestTimeoutError
+from ringipam.errors import InUseError, NotFoundError, RequestError, RequestTimeoutError
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import parse_init
 from sim.world.cluster import World
@@ -29,7 +30,7 @@ def test_an_address_in_conflict_is_not_issued_before_the_other_host_was_heard() 
     """Follows docs/operations/conflicts.md: the container on h1 gets another address, the one on h2 keeps it."""
     world, address = conflict()
     answer(world, "h1", Release("moves"))
-    assert isinstance(answer(world, "h2", Resolve(address, address + 1, take=True)), dict)
+    answer(world, "h2", Resolve(address, address + 1, take=True))
 
     answer(world, "h1", Resolve(address, address + 1))
     world.run_for(35_000)
@@ -42,7 +43,7 @@ def test_a_claim_of_an_address_in_conflict_says_why_it_has_waited_in_vain() -> N
     world, address = conflict()
     answer(world, "h1", Release("moves"))
 
-    assert "ringipam conflicts" in str(answer(world, "h1", ClaimAddress("next", address, 27, 3_000)))
+    refusal(world, "h1", ClaimAddress("next", address, 27, 3_000), RequestTimeoutError, "ringipam conflicts")
 
 
 def test_why_names_a_host_that_has_an_address_in_conflict_as_its_own() -> None:
@@ -62,7 +63,7 @@ def test_an_address_in_conflict_is_free_once_the_other_host_was_removed() -> Non
     world, address = conflict()
     answer(world, "h1", Release("moves"))
     world.crash("h2")
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True))
 
     answer(world, "h1", Resolve(address, address + 1))
     world.run_for(35_000)
@@ -79,7 +80,7 @@ def test_a_conflict_between_two_holders_ends_only_when_one_of_them_has_another_a
     world.run_for(20_000)
     assert in_doubt(world, "h2") == [str(container.address)] == [str(users.lease.address)]
 
-    answer(world, "h2", Resolve(container.at, container.at + 1))
+    refusal(world, "h2", Resolve(container.at, container.at + 1), RequestError, "both have")
     world.run_for(15_000)
 
     assert in_doubt(world, "h2") == [str(container.address)], "both still have it"
@@ -111,7 +112,7 @@ def test_a_conflict_can_end_in_favour_of_the_container() -> None:
     assert in_doubt(world, "h2") == ["10.0.0.70"]
 
     assert isinstance(answer(world, "h2", Release("user:eve", address=address)), LeaseList)
-    assert isinstance(answer(world, "h2", Resolve(address, address + 1, take=True)), dict)
+    answer(world, "h2", Resolve(address, address + 1, take=True))
     answer(world, "h3", Resolve(address, address + 1))
     world.run_for(60_000)
 
@@ -125,10 +126,10 @@ def test_a_host_that_has_just_returned_takes_nothing_over_before_it_knows_the_us
     world = put_back_beside("user:eve", AllocateBlock("network", 28, block, 5_000))
     takes = Resolve(*block.range, take=True)
     for _ in range(600):
-        if isinstance(taken := answer(world, "h2", takes), dict) or "both have" in str(taken):
+        if isinstance(taken := answer_or_refusal(world, "h2", takes), dict) or "both have" in str(taken):
             break
         world.run_for(50)
-    answer(world, "h3", Resolve(ip("10.0.0.70"), ip("10.0.0.70") + 1))
+    refusal(world, "h3", Resolve(ip("10.0.0.70"), ip("10.0.0.70") + 1), NotFoundError, "nothing is in doubt")
     world.run_for(60_000)
 
     assert "10.0.0.70" in str(answer(world, "h1", Leases("user:eve")))
@@ -139,8 +140,8 @@ def test_what_begins_to_use_an_address_waits_until_former_holders_had_time_to_ob
     """h2 was removed although it runs, and nobody has heard it. It still has the address."""
     world = world_of(address_range="10.0.0.0/27", checked=False)
     [lease] = allocate(world, "h2", ["stays"])
-    cut_off(world, "h2")
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True)), dict)
+    cut_off(world, "h2", run_ms=12_000)
+    answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True))
     claim = ClaimAddress("c1", lease.at, 27, 5_000, is_new=True)
     verbs: dict[str, Verb] = {
         "container": claim,
@@ -148,16 +149,15 @@ def test_what_begins_to_use_an_address_waits_until_former_holders_had_time_to_ob
         "block": AllocateBlock("net", 30, parse_cidr(f"{lease.address}/30"), 5_000),
     }
 
-    refused = answer(world, "h1", verbs[kind])
+    refused = refusal(world, "h1", verbs[kind], RequestTimeoutError)
     runs_already = answer(world, "h1", replace(claim, id="found", is_new=False))
     issued = allocate_all(world, "h1") if kind == "container" else {}
 
-    assert isinstance(refused, RequestTimeoutError)
     assert "may not have stopped yet" in str(refused)
     assert isinstance(runs_already, Leased)
     answer(world, "h1", Release("found"))
     if issued:
-        assert not isinstance(answer(world, "h1", Allocate("next", None, 1_000)), Leased), "its rest goes on"
+        refusal(world, "h1", Allocate("next", None, 1_000), RequestTimeoutError, "until addresses have rested")
     for holder in issued.values():
         answer(world, "h1", Release(holder))
     world.run_for(65_000)
@@ -170,15 +170,14 @@ def test_an_address_that_was_taken_over_rests_although_its_container_ends_at_onc
     world, address = conflict()
     world.network.mend_all()
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", Resolve(address, address + 1, take=True)), dict)
+    answer(world, "h1", Resolve(address, address + 1, take=True))
     allocate_all(world, "h1")
     if restarts:
-        world.crash("h1")
-        world.restart("h1")
+        restart(world, "h1")
 
     answer(world, "h1", Release("moves"))
 
-    refused = answer(world, "h1", Allocate("next", None, 5_000))
+    refused = refusal(world, "h1", Allocate("next", None, 5_000), RequestTimeoutError)
     assert not isinstance(refused, Leased), "h2 has the address, and could not say so yet"
 
 
@@ -192,7 +191,7 @@ def missed_grant(holder: str) -> tuple[World, Cidr]:
     answer(world, "h3", Release("ends"))
     world.crash("h2")
     removal = RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True, force=True)
-    assert isinstance(answer(world, "h1", removal), dict)
+    answer(world, "h1", removal)
     world.network.mend_all()
     world.run_for(15_000)
     world.network.cut_between(["h3"], ["h1", "h4"])
@@ -203,7 +202,7 @@ def missed_grant(holder: str) -> tuple[World, Cidr]:
 def test_a_takeover_issues_no_addresses_that_were_issued_meanwhile(issuer: str) -> None:
     world, granted = missed_grant("stays")
 
-    assert isinstance(answer(world, "h3", Resolve(*granted.range, take=True)), dict)
+    answer(world, "h3", Resolve(*granted.range, take=True))
     answer(world, "h3", Resolve(*granted.range, take=True))  # an operator who sees it still in doubt
     world.run_for(35_000)
     issued = allocate_all(world, issuer)
@@ -230,7 +229,7 @@ def test_taking_one_address_again_does_not_keep_the_others_in_conflict() -> None
 def test_a_takeover_does_not_bring_back_a_user_whose_address_another_has_got_meanwhile() -> None:
     world, granted = missed_grant("user:ann")
 
-    assert isinstance(answer(world, "h3", Resolve(*granted.range, take=True)), dict)
+    answer(world, "h3", Resolve(*granted.range, take=True))
     world.run_for(15_000)
     answer(world, "h1", Release("user:ann"))
     lease = leased(answer(world, "h1", ClaimAddress("user:bob", granted.start, 27, 5_000)))
@@ -244,12 +243,12 @@ def reported_by_a_removed_host() -> tuple[World, int]:
     """h2 was removed by mistake, has reported the address of its container, and is cut off before it has rejoined."""
     world = world_of(address_range="10.0.0.0/27", checked=False)
     [lease] = allocate(world, "h2", ["stays"])
-    cut_off(world, "h2")
+    cut_off(world, "h2", run_ms=12_000)
     remove(world, "h2")
     world.network.mend_all()
     world.run_for(12_000)
     assert in_doubt(world, "h1") == [str(lease.address)]
-    cut_off(world, "h2")
+    cut_off(world, "h2", run_ms=12_000)
     return world, lease.at
 
 
@@ -269,9 +268,7 @@ def test_a_host_that_takes_an_address_without_a_lease_waits_for_a_removed_host_t
 def test_a_removal_does_not_end_the_wait_for_a_host_that_has_reported_a_lease_since(restarts: bool) -> None:
     world, address = reported_by_a_removed_host()
     if restarts:
-        world.crash("h1")
-        world.restart("h1")
-        world.run_for(5_000)
+        restart(world, "h1", run_ms=5_000)
 
     assert "h2 was removed while it was running" in str(answer(world, "h1", ShowConflicts()))
     assert not is_issued_after_resolve(world, address, *OTHERS)
@@ -293,9 +290,9 @@ def test_the_removal_of_a_former_peer_does_not_end_the_wait_for_its_host() -> No
     former = world.hosts["h2"].settings.peer
     world.network.mend_all()
     world.run_for(5_000)
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
-    cut_off(world, "h2")
-    assert isinstance(answer(world, "h1", RemovePeers((former,), 10_000, off=True, force=True)), dict)
+    answer(world, "h2", Rejoin())
+    cut_off(world, "h2", run_ms=12_000)
+    answer(world, "h1", RemovePeers((former,), 10_000, off=True, force=True))
 
     assert not is_issued_after_resolve(world, address, *OTHERS)
 
@@ -310,14 +307,15 @@ def test_a_conflict_waits_for_every_host_that_has_reported_the_address() -> None
         world.run_for(12_000)
         remove(world, host)
         world.run_for(35_000)
-        assert not heir or isinstance(answer(world, heir, ClaimAddress("on-h3", address, 27, 10_000)), Leased)
+        if heir:
+            answer(world, heir, ClaimAddress("on-h3", address, 27, 10_000))
     for host in ("h2", "h3"):
         for other in ("h1", "h4", "h5"):
             world.mend(host, other)
         world.run_for(15_000)
     world.network.cut_between(["h3"], ["h1", "h4", "h5"])
     answer(world, "h2", Release("on-h2"))
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    answer(world, "h2", Rejoin())
     world.run_for(12_000)
 
     assert not is_issued_after_resolve(world, address, "h1", "h4")
@@ -327,10 +325,7 @@ def test_a_lease_in_conflict_is_restored_after_its_host_has_lost_its_disk() -> N
     world, address = conflict()
     world.network.mend_all()
     world.run_for(12_000)
-    world.crash("h2")
-    world.lose_disk(world.hosts["h2"], parse_init("observer", ()))
-    world.restart("h2")
-    world.run_for(15_000)
+    lose_disk(world, "h2", run_ms=15_000)
     answer(world, "h1", Release("moves"))
 
     assert "stays" in str(answer(world, "h2", Leases()))
@@ -351,19 +346,16 @@ def test_a_replacement_with_the_same_name_does_not_speak_for_a_removed_host_that
 def test_the_removal_of_an_earlier_peer_does_not_end_the_wait_for_a_removed_host_that_is_running() -> None:
     world = world_of(address_range="10.0.0.0/27", checked=False)
     earlier = world.hosts["h2"].settings.peer
-    world.crash("h2")
-    world.lose_disk(world.hosts["h2"], parse_init("observer", ()))
-    world.restart("h2")
-    world.run_for(15_000)
+    lose_disk(world, "h2", run_ms=15_000)
     [lease] = allocate(world, "h2", ["stays"])
-    cut_off(world, "h2")
+    cut_off(world, "h2", run_ms=12_000)
     both = (earlier, world.hosts["h2"].settings.peer)
-    assert isinstance(answer(world, "h1", RemovePeers(both[1:], 10_000, off=True, force=True)), dict)
+    answer(world, "h1", RemovePeers(both[1:], 10_000, off=True, force=True))
     world.network.mend_all()
     world.run_for(12_000)
     assert in_doubt(world, "h1") == [str(lease.address)]
-    cut_off(world, "h2")
-    assert isinstance(answer(world, "h1", RemovePeers((earlier,), 10_000, off=True)), dict)
+    cut_off(world, "h2", run_ms=12_000)
+    answer(world, "h1", RemovePeers((earlier,), 10_000, off=True))
 
     assert not is_issued_after_resolve(world, lease.at, *OTHERS)
 
@@ -373,12 +365,12 @@ def test_an_owner_goes_on_to_report_a_lease_whose_address_was_taken() -> None:
     world, address = conflict()
     world.network.mend_all()
     world.run_for(12_000)
-    assert isinstance(answer(world, "h2", Resolve(address, address + 1, take=True)), dict)
+    answer(world, "h2", Resolve(address, address + 1, take=True))
     world.run_for(5_000)
     answer(world, "h2", Release("stays"))
     world.run_for(5_000)
     for host in ("h1", "h2"):
-        answer(world, host, Resolve(address, address + 1))
+        answer(world, host, Resolve(address, address + 1), may_fail=NotFoundError)
         world.run_for(30_000)
     world.run_for(65_000)
 
@@ -389,13 +381,13 @@ def test_a_new_peer_without_the_leases_does_not_speak_for_the_one_that_reported_
     """h2 loses its data directory, and the host with the copy of its leases is restarted in the same minute."""
     world = world_of(copies=1, address_range="10.0.0.0/27", checked=False)
     [lease] = allocate(world, "h2", ["stays"])
-    cut_off(world, "h2")
+    cut_off(world, "h2", run_ms=12_000)
     remove(world, "h2")
     world.run_for(35_000)
     leased(answer(world, "h1", ClaimAddress("moves", lease.at, 27, 10_000)))
     world.network.mend_all()
     world.run_for(12_000)
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    answer(world, "h2", Rejoin())
     world.run_for(15_000)
     peer = world.hosts["h2"].settings.peer
     [holder] = [name for name, host in world.hosts.items() if peer in host.disk.durable.replicas]
@@ -417,18 +409,17 @@ def test_an_address_in_a_block_rests_in_full_although_the_block_ends() -> None:
     address = ip("10.0.0.9")
     assert world.owner_of("10.0.0.9") == "h2"
     leased(answer(world, "h2", ClaimAddress("stays", address, 27, 5_000)))
-    cut_off(world, "h2")
+    cut_off(world, "h2", run_ms=12_000)
     remove(world, "h2")
     world.run_for(35_000)
     leased(answer(world, "h1", AllocateBlock("net", 30, parse_cidr("10.0.0.8/30"), 5_000)))
     world.network.mend_all()
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", Resolve(address, address + 1, take=True)), dict)
+    answer(world, "h1", Resolve(address, address + 1, take=True))
 
     answer(world, "h1", Release("net"))
 
-    refused = answer(world, "h1", ClaimAddress("next", address, 27, 1_000, is_new=True))
-    assert isinstance(refused, RequestTimeoutError), refused
+    refusal(world, "h1", ClaimAddress("next", address, 27, 1_000, is_new=True), RequestTimeoutError)
 
 
 def test_a_removed_host_that_has_released_the_address_agrees_like_any_other() -> None:
@@ -465,14 +456,14 @@ def test_a_user_keeps_an_address_that_a_wrong_forced_removal_has_missed(had_a_us
             world.cut(one, other)
     world.run_for(12_000)
     removal = RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True, force=True)
-    assert isinstance(answer(world, "h1", removal), dict)
+    answer(world, "h1", removal)
     lease = leased(answer(world, "h3", ClaimAddress("user:ann", address, 24, 5_000)))
 
     world.network.mend_all()
     world.run_for(60_000)
 
     assert answer(world, "h1", Leases("user:ann")) == LeaseList((lease,))
-    assert not isinstance(answer(world, "h1", ClaimAddress("c", lease.at, 24, 5_000)), Leased)
+    refusal(world, "h1", ClaimAddress("c", lease.at, 24, 5_000), InUseError)
 
 
 @pytest.mark.parametrize("take", [False, True])
@@ -483,7 +474,7 @@ def test_repeating_a_resolution_does_not_keep_the_conflict_from_ending(take: boo
     world.network.mend_all()
 
     for _ in range(8):
-        answer(world, "h1", Resolve(address, address + 1, take=take))
+        answer(world, "h1", Resolve(address, address + 1, take=take), may_fail=NotFoundError)  # once it has ended
         world.run_for(5_000)
 
     assert in_doubt(world, "h1") == []

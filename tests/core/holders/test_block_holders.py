@@ -7,9 +7,10 @@ from dataclasses import replace
 
 import pytest
 from support.blocks import lost, put_back, with_default_subnet
-from support.holders import allocate_all, answer, in_doubt, leased
+from support.holders import allocate_all, in_doubt, leased
 from support.solo import ip
 from support.two_rings import STAYS, give_up, two_rings
+from support.verbs import answer, refusal, submit
 from support.worlds import SOON_MS, allocate, filled, leases_on, world_of
 
 from ringipam.api.cluster import AddRange, Rejoin, RemovePeers, Resolve
@@ -19,7 +20,7 @@ from ringipam.api.request import Answer
 from ringipam.api.views import ShowStatus, Why
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.space import Dispute
-from ringipam.errors import InUseError, NoSpaceError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RequestTimeoutError
 from ringipam.model.address import Cidr, Range, address_text, parse_address, parse_cidr
 from ringipam.model.lease import Lease
 from sim.world.cluster import World
@@ -49,7 +50,7 @@ def test_a_block_keeps_all_its_addresses_when_the_former_peer_of_its_host_is_rem
     world.run_for(10_000)
     assert "network" in leases_on(world, "h2"), "its leases are back"
 
-    assert isinstance(answer(world, "h3", RemovePeers((former,), 10_000, off=True)), dict)
+    answer(world, "h3", RemovePeers((former,), 10_000, off=True))
     world.run_for(35_000)
     filled(world, "h1", "h3", "h4")
 
@@ -63,11 +64,11 @@ def test_a_block_keeps_all_its_addresses_when_its_host_was_removed_by_mistake_an
     for other in ("h1", "h3", "h4"):
         world.cut("h2", other)
     world.run_for(12_000)
-    assert isinstance(answer(world, "h3", RemovePeers((peer,), 10_000, off=True)), dict)
+    answer(world, "h3", RemovePeers((peer,), 10_000, off=True))
     world.network.mend_all()
     world.run_for(5_000)
 
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    answer(world, "h2", Rejoin())
     world.run_for(40_000)
     filled(world, "h1", "h3", "h4")
 
@@ -91,8 +92,8 @@ def test_only_containers_get_an_address_inside_a_block(holder: str) -> None:
     world = world_of(checked=False)
     block = block_of(world, "h2")
 
-    assert isinstance(answer(world, "h2", ClaimAddress(holder, block.at + 3, 28, 5_000)), InUseError)
-    assert not isinstance(answer(world, "h2", Allocate(holder, block.block, 2_000)), Leased)
+    refusal(world, "h2", ClaimAddress(holder, block.at + 3, 28, 5_000), InUseError)
+    refusal(world, "h2", Allocate(holder, block.block, 2_000), NoSpaceError)
     assert isinstance(answer(world, "h2", ClaimAddress("c1", block.at + 3, 28, 5_000)), Leased)
 
 
@@ -100,7 +101,7 @@ def test_a_block_that_a_host_has_forgotten_can_be_claimed_at_once() -> None:
     """After a disk was rolled back, docs/operations/rolled-back.md says so. Its addresses still rest."""
     world = world_of(checked=False)
     block = block_of(world, "h2")
-    assert not isinstance(answer(world, "h2", Release("network")), RingIpamError)
+    answer(world, "h2", Release("network"))
 
     found = answer(world, "h2", AllocateBlock("network", 28, block.block, 5_000))
 
@@ -148,14 +149,14 @@ def test_a_block_that_is_chosen_does_not_cover_the_default_subnet() -> None:
 def test_no_block_is_chosen_that_would_be_the_whole_range_around_the_default_subnet() -> None:
     world = with_default_subnet(parse_cidr("10.0.0.0/28"))
 
-    assert isinstance(answer(world, "h1", AllocateBlock("network", 24, None, 5_000)), NoSpaceError)
+    refusal(world, "h1", AllocateBlock("network", 24, None, 5_000), NoSpaceError)
 
 
 def test_a_user_gets_no_address_of_a_block_that_is_the_default_subnet() -> None:
     world = with_default_subnet(subnet := parse_cidr("10.0.0.16/28"))
     leased(answer(world, "h1", AllocateBlock("network", 28, subnet, 5_000)))
 
-    assert isinstance(answer(world, "h1", Allocate("user:ann", None, 5_000)), RingIpamError)
+    refusal(world, "h1", Allocate("user:ann", None, 5_000), NoSpaceError)
 
 
 def test_a_block_that_is_a_whole_range_is_not_used_when_the_other_range_is_full() -> None:
@@ -175,7 +176,7 @@ def test_the_owner_of_a_part_of_a_block_is_told_of_a_part_that_it_has_got_since(
     block, removed = block_of(world, "h2").block.range, world.hosts["h2"]
     world.network.cut_between(["h2"], ["h1", "h3", "h4"])
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", RemovePeers((removed.settings.peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((removed.settings.peer,), 10_000, off=True))
 
     def pass_to_h3(address: int) -> None:
         leased(answer(world, "h3", ClaimAddress("brief", address, 26, 5_000)))
@@ -216,7 +217,7 @@ def test_a_block_that_is_asked_for_by_its_subnet_is_granted_although_it_is_much_
     block = parse_cidr("10.0.0.64/26")
     assert world.owner_of("10.0.0.64") == "h1"
 
-    assert isinstance(answer(world, "h2", AllocateBlock("chosen", 26, block, 5_000, is_new=True)), NoSpaceError)
+    refusal(world, "h2", AllocateBlock("chosen", 26, block, 5_000, is_new=True), NoSpaceError)
     assert leased(answer(world, "h2", AllocateBlock("network", 26, block, 5_000))).block == block
 
 
@@ -232,11 +233,18 @@ def test_a_block_that_waits_for_the_former_address_of_a_machine_loses_no_other_m
     world.run_for(20_000)
     assert answer(world, "new", RemovePeers((former,), 30_000, off=True))["taken"]
 
-    assert "ask again at once" in str(answer(world, "new", AllocateBlock("network", 29, subnet, 35_000)))
+    refusal(
+        world,
+        "new",
+        AllocateBlock("network", 29, subnet, 35_000),
+        RequestTimeoutError,
+        "ask again at once",
+        limit_ms=40_000,
+    )
     allocate_all(world, "h1")
 
     assert issued_inside(world, subnet.range) == []
-    assert leased(answer(world, "new", block, 700_000)).block == subnet
+    assert leased(answer(world, "new", block, limit_ms=700_000)).block == subnet
 
 
 def test_a_block_that_was_enlarged_after_a_snapshot_is_not_issued_after_a_boot_from_that() -> None:
@@ -278,7 +286,7 @@ def test_a_block_keeps_an_address_in_conflict_whose_container_has_ended() -> Non
     for _ in range(2):
         for host in world.hosts:
             if in_doubt(world, host):
-                answer(world, host, Resolve(both, both + 1))
+                answer(world, host, Resolve(both, both + 1), may_fail=NotFoundError)  # if it shows another conflict
         world.run_for(60_000)
 
     assert not {*map(address_text, range(*block.span))} & allocate_all(world, *STAYS).keys()
@@ -288,19 +296,18 @@ def test_a_block_that_docker_tries_does_not_cover_the_default_subnet() -> None:
     """After Docker has refused a block, the driver looks in parts of the range, which can be as small as a block."""
     world = with_default_subnet(subnet := parse_cidr("10.0.0.16/28"))
 
-    assert not isinstance(answer(world, "h1", AllocateBlock("net", 28, subnet, 5_000, is_new=True)), Leased)
+    refusal(world, "h1", AllocateBlock("net", 28, subnet, 5_000, is_new=True), NoSpaceError)
 
 
 def test_a_block_that_is_named_does_not_cover_the_own_address_of_another_host() -> None:
     """On that host it may, as the gateway of a block that it has forgotten is on its bridge."""
     world = World(checked=False)
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
-    world.ask("h2", LookAround((), (), {ip("10.0.0.20"): OWN}, {}))
+    submit(world, "h2", LookAround((), (), {ip("10.0.0.20"): OWN}, {}))
     world.run_for(8_000)
     block = AllocateBlock("net", 28, parse_cidr("10.0.0.16/28"), 5_000)
 
-    refused = answer(world, "h1", block)
+    refused = refusal(world, "h1", block, InUseError)
 
-    assert isinstance(refused, InUseError), refused
     assert refused.message.startswith("10.0.0.20 is used by h2")
     leased(answer(world, "h2", block))

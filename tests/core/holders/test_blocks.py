@@ -6,6 +6,7 @@ import pytest
 from msgspec import structs
 from support.peers import B
 from support.solo import Solo, claim, granted, ip, request
+from support.verbs import accepted
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, Leased, LeaseList, Leases, Release
@@ -23,7 +24,7 @@ from ringipam.model.plan import Plan, Pool
 
 
 def block(solo: Solo, holder: str, prefix_len: int, subnet: str | None = None, timeout_ms: int = 1_000) -> Answer:
-    return solo.answer(AllocateBlock(holder, prefix_len, parse_cidr(subnet) if subnet else None, timeout_ms))
+    return solo.answer_or_refusal(AllocateBlock(holder, prefix_len, parse_cidr(subnet) if subnet else None, timeout_ms))
 
 
 def leased(answer: Answer) -> Lease:
@@ -71,30 +72,28 @@ def test_a_block_is_leased_whole_and_listed_as_one_lease() -> None:
 
 def test_no_address_of_a_block_goes_to_one_who_does_not_name_it() -> None:
     solo = Solo("10.0.0.0/28")
-    block(solo, "net", 29, "10.0.0.0/28")
+    accepted(block(solo, "net", 29, "10.0.0.0/28"))
 
     got = [str(address(solo, f"c{number}").address) for number in range(7)]
 
     assert got == [f"10.0.0.{number}" for number in range(8, 15)]
-    assert isinstance(solo.answer(Allocate("c8", None, 1_000)), NoSpaceError)
+    solo.refusal(Allocate("c8", None, 1_000), NoSpaceError)
     assert str(address(solo, "inside", "10.0.0.0/29").address) == "10.0.0.1"
     assert str(address(solo, "deeper", "10.0.0.4/30").address) == "10.0.0.5"
 
 
 def test_an_address_inside_a_block_is_claimed_only_by_its_own_subnet() -> None:
     solo = Solo("10.0.0.0/24")
-    block(solo, "net", 28)
+    accepted(block(solo, "net", 28))
 
-    refused = solo.answer(claim("c1", "10.0.0.5", 24))
+    solo.refusal(claim("c1", "10.0.0.5", 24), InUseError, "in use by net")
 
-    assert isinstance(refused, InUseError)
-    assert "in use by net" in refused.message
     assert leased(solo.answer(claim("c1", "10.0.0.5", 28)))
 
 
 def test_an_address_of_the_other_family_that_has_a_blocks_number_is_not_in_it() -> None:
     solo = Solo("10.0.0.0/24")
-    block(solo, "net", 28)
+    accepted(block(solo, "net", 28))
 
     assert leased(solo.answer(claim("c1", "::a00:5", 120, outside=True)))
 
@@ -114,7 +113,7 @@ def test_two_blocks_never_overlap_and_one_that_was_released_comes_back_when_it_h
 
 def test_no_block_is_made_inside_another() -> None:
     solo = Solo("10.0.0.0/26")
-    block(solo, "outer", 27)
+    accepted(block(solo, "outer", 27))
 
     assert str(leased(block(solo, "other", 29)).subnet) == "10.0.0.32/29"
 
@@ -131,7 +130,7 @@ def test_a_block_outlives_a_restart() -> None:
 
 def test_no_part_of_a_block_is_given_away() -> None:
     solo = Solo("10.0.0.0/28")
-    block(solo, "net", 29)
+    accepted(block(solo, "net", 29))
     solo.link(B)
 
     given = []
@@ -208,7 +207,7 @@ def test_only_addresses_of_the_span_are_issued_and_none_that_is_to_be_avoided() 
     got = [str(address(solo, f"c{number}", span=span, avoid=avoid).address) for number in range(2)]
 
     assert got == ["10.0.0.11", "10.0.0.13"]
-    assert isinstance(solo.answer(Allocate("c3", None, 1_000, span=span, avoid=avoid)), NoSpaceError)
+    solo.refusal(Allocate("c3", None, 1_000, span=span, avoid=avoid), NoSpaceError)
 
 
 def test_of_addresses_at_rest_none_that_is_to_be_avoided_is_issued() -> None:
@@ -224,11 +223,9 @@ def test_of_addresses_at_rest_none_that_is_to_be_avoided_is_issued() -> None:
 def test_a_span_outside_the_subnet_holds_nothing() -> None:
     solo = Solo("10.0.0.0/24")
 
-    refused = solo.answer(
-        Allocate("c1", parse_cidr("10.0.0.0/28"), 1_000, span=Range(ip("10.0.0.32"), ip("10.0.0.40")))
+    solo.refusal(
+        Allocate("c1", parse_cidr("10.0.0.0/28"), 1_000, span=Range(ip("10.0.0.32"), ip("10.0.0.40"))), NoSpaceError
     )
-
-    assert isinstance(refused, NoSpaceError)
 
 
 def test_leases_of_one_id_are_told_apart_by_the_labels_named() -> None:
@@ -259,7 +256,7 @@ def test_a_claim_by_the_same_id_under_other_labels_is_somebody_elses() -> None:
     others = structs.replace(verb, labels={"interface": "eth1"}, same=("interface",))
 
     assert leased(solo.answer(mine))
-    assert isinstance(solo.answer(others), InUseError)
+    solo.refusal(others, InUseError)
 
 
 def test_however_much_was_used_lately_an_allocation_looks_at_few_fragments(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -320,7 +317,6 @@ def test_a_request_that_names_a_pool_gets_no_address_of_a_block_that_somebody_ha
     whole = leased(block(solo, "net", 26)).block
     solo.answer(Apply(Plan(pool={"web": Pool(f"{address_text(whole.start)}/28")})))
 
-    refused = solo.answer(Allocate("c1", None, 1_000, pool="web"))
+    solo.refusal(Allocate("c1", None, 1_000, pool="web"), NoSpaceError)
 
-    assert isinstance(refused, NoSpaceError), refused
     assert address(solo, "c2", str(whole)).at in whole.range, "a container of the block itself gets one"

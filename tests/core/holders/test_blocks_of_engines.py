@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer, refusal
 from support.worlds import SOON_MS, world_of
 
 from ringipam.api.cluster import Leave, Rejoin, RemovePeers
 from ringipam.api.leases import AllocateBlock, Reconcile, Release
 from ringipam.api.request import Verb
-from ringipam.errors import RequestError, RingIpamError
+from ringipam.errors import RequestError
 from ringipam.model.lease import RETURNED_BY, Lease
 from sim.world.cluster import World
 
@@ -29,14 +30,13 @@ def test_nothing_ends_it_but_a_release_by_its_number(verb: Verb) -> None:
     world = world_of(3)
     block = lend(world)
 
-    refusal = answer(world, "h2", verb)
+    error = refusal(world, "h2", verb, RequestError)
     answer(world, "h2", Reconcile(frozenset(), 0))
 
-    assert isinstance(refusal, RequestError)
-    assert f"{block.subnet} by itself: first run `{COMMAND}`" in refusal.message
+    assert f"{block.subnet} by itself: first run `{COMMAND}`" in error.message
     assert leases(world) == [block]
     answer(world, "h2", Release("podman:web", lease=block.lease))
-    assert not isinstance(answer(world, "h2", Leave(20_000)), RingIpamError)
+    answer(world, "h2", Leave(20_000))
 
 
 def test_a_removed_host_does_not_drop_it_when_it_rejoins() -> None:
@@ -44,14 +44,13 @@ def test_a_removed_host_does_not_drop_it_when_it_rejoins() -> None:
     block = lend(world)
     world.crash("h2")
     world.run_for(30_000)
-    assert not isinstance(answer(world, "h1", RemovePeers(("h2",), 20_000, off=True)), RingIpamError)
+    answer(world, "h1", RemovePeers(("h2",), 20_000, off=True))
     world.restart("h2")
     world.run_for(SOON_MS)
 
-    refusal = answer(world, "h2", Rejoin(drop_leases=True))
+    error = refusal(world, "h2", Rejoin(drop_leases=True), RequestError)
 
-    assert isinstance(refusal, RequestError)
-    assert COMMAND in refusal.message
+    assert COMMAND in error.message
     assert leases(world) == [block]
     answer(world, "h2", Release("podman:web", lease=block.lease))
-    assert not isinstance(answer(world, "h2", Rejoin(drop_leases=True)), RingIpamError)
+    answer(world, "h2", Rejoin(drop_leases=True))

@@ -17,5 +17,5 @@ def test_s39_a_lease_that_has_got_other_labels_from_a_replica_is_checked_again(l
     lease = leased(solo.answer(Allocate("web", None, 1_000, labels={BOOT: "new", NETNS_ID: "new"})))
     on_old_disk = lease.changed({label: "old"})
 
-    assert isinstance(solo.answer(Allocate("web", None, 1_000, checked=(on_old_disk,))), NotReadyError)
+    solo.refusal(Allocate("web", None, 1_000, checked=(on_old_disk,)), NotReadyError)
     assert leased(solo.answer(Allocate("web", None, 1_000, checked=(lease,)))).at == lease.at

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
 from support.removed_machines import OFFERED_MS
 from support.solo import ip
+from support.verbs import answer, refusal, restart
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.request import Verb
+from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
 from ringipam.model.address import Range, parse_cidr
 from sim.features.machines.daemon import SPAN, begin
@@ -22,8 +24,7 @@ ADDRESS, EXCLUDED = ip("10.0.0.5"), parse_cidr("10.0.0.4/30")
 def restart_all(world: World) -> None:
     for host in world.hosts.values():
         host.settings = replace(host.settings, excluded=(Range(*EXCLUDED.range),))
-        world.crash(host.name)
-        world.restart(host.name)
+        restart(world, host.name)
     world.run_for(20_000)
 
 
@@ -43,7 +44,7 @@ def removed() -> World:
 def test_nothing_begins_to_use_an_excluded_address_while_the_removed_machine_may(verb: Verb) -> None:
     world = removed()
     world.run_for(35_000)
-    assert not isinstance(answer(world, "h1", verb), Leased)
+    refusal(world, "h1", verb, RequestTimeoutError)
 
     world.run_for(OFFERED_MS)
     leased(answer(world, "h1", verb))
@@ -54,6 +55,6 @@ def test_an_excluded_address_of_a_removed_machine_is_not_issued_after_a_restart(
     restart_all(world)
     world.run_for(OFFERED_MS + 15_000)
 
-    found = [answer(world, "h1", Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+    found = [answer(world, "h1", Allocate(f"c{number}", SPAN, 2_000), may_fail=NoSpaceError) for number in range(6)]
 
     assert ADDRESS not in [one.lease.at for one in found if isinstance(one, Leased)]

@@ -6,16 +6,17 @@ from dataclasses import replace
 
 import pytest
 from support.conflicts import remove
-from support.holders import allocate_all, answer, leased
+from support.holders import allocate_all, leased
 from support.removed_machines import OFFERED_MS, removed
 from support.solo import Solo, ip
+from support.verbs import answer, refusal, restart
 from support.worlds import allocate, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import Why
 from ringipam.core import keys
-from ringipam.errors import NoSpaceError
+from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.address import Range, address_text, parse_cidr
 from sim.world.cluster import World
 
@@ -25,12 +26,6 @@ def remove_while_running(world: World, host: str) -> None:
         world.cut(host, other)
     world.run_for(12_000)
     remove(world, host)
-
-
-def restart(world: World, host: str) -> None:
-    world.crash(host)
-    world.restart(host)
-    world.run_for(3_000)
 
 
 @pytest.mark.parametrize("restarts", [False, True], ids=["", "after a restart"])
@@ -47,14 +42,14 @@ def test_a_rest_goes_on_when_a_third_host_reports_the_address_and_releases_it(re
     world.run_for(8_000)
     assert world.hosts["h1"].disk.durable.conflicts
     if restarts:
-        restart(world, "h1")
-    assert isinstance(answer(world, "h3", Rejoin()), dict)
+        restart(world, "h1", run_ms=3_000)
+    answer(world, "h3", Rejoin())
     world.run_for(10_000)
     assert world.hosts["h3"].peer.ring.at(lease.at).owner == world.hosts["h3"].settings.peer
 
     answer(world, "h3", Release("first"))
 
-    assert not isinstance(answer(world, "h3", ClaimAddress("next", lease.at, 27, 1_000, is_new=True)), Leased)
+    refusal(world, "h3", ClaimAddress("next", lease.at, 27, 1_000, is_new=True), RequestTimeoutError)
 
 
 @pytest.mark.parametrize("restarts", [False, True], ids=["", "after a restart"])
@@ -63,15 +58,15 @@ def test_an_excluded_address_rests_after_a_takeover(asker: str, restarts: bool) 
     world, address = world_of(address_range="10.0.0.0/27", checked=False), ip("10.0.0.20")
     for host in world.hosts.values():
         host.settings = replace(host.settings, excluded=(Range(address, address + 1),))
-        restart(world, host.name)
+        restart(world, host.name, run_ms=3_000)
     world.run_for(10_000)
     fixed = ClaimAddress("first", address, 27, 5_000, is_new=True)
     leased(answer(world, "h2", fixed))
     remove_while_running(world, "h2")
     if restarts:
-        restart(world, "h1")
+        restart(world, "h1", run_ms=3_000)
 
-    assert not isinstance(answer(world, asker, ClaimAddress("next", address, 27, 5_000, is_new=True)), Leased)
+    refusal(world, asker, ClaimAddress("next", address, 27, 5_000, is_new=True), RequestTimeoutError)
 
     world.run_for(65_000)
     assert address_text(address) not in allocate_all(world, "h1", "h3", "h4")
@@ -84,7 +79,8 @@ def test_a_rest_ends_although_two_hosts_take_the_address_from_each_other() -> No
     remove_while_running(world, "h2")
 
     found = [
-        answer(world, host, ClaimAddress(host, lease.at + 1, 27, 10_000, is_new=True)) for host in ["h3", "h4"] * 2
+        answer(world, host, ClaimAddress(host, lease.at + 1, 27, 10_000, is_new=True), may_fail=RequestTimeoutError)
+        for host in ["h3", "h4"] * 2
     ]
 
     assert [isinstance(one, Leased) for one in found].count(True) == 1
@@ -97,7 +93,7 @@ def test_other_addresses_do_not_rest_for_it_after_a_restart() -> None:
     leased(answer(world, "h1", fixed))
     remove_while_running(world, "h2")
     leased(answer(world, "h1", ClaimAddress("found", lease.at, 27, 5_000)))
-    restart(world, "h1")
+    restart(world, "h1", run_ms=3_000)
 
     answer(world, "h1", Release("web"))
 
@@ -113,16 +109,16 @@ def test_the_last_seconds_of_a_removed_machine_do_not_shorten_it() -> None:
     world.orders.kill(owner)
     world.run_for(12_000)
     heir = next(name for name, host in world.hosts.items() if host.up)
-    assert isinstance(answer(world, heir, RemovePeers((owner.settings.peer,), 20_000, off=True)), dict)
+    answer(world, heir, RemovePeers((owner.settings.peer,), 20_000, off=True))
 
-    assert not isinstance(answer(world, heir, ClaimAddress("next", lease.at, 24, 22_000, is_new=True)), Leased)
+    refusal(world, heir, ClaimAddress("next", lease.at, 24, 22_000, is_new=True), RequestTimeoutError, limit_ms=40_000)
 
 
 def test_why_says_that_an_excluded_address_rests() -> None:
     world, address = world_of(address_range="10.0.0.0/27", checked=False), ip("10.0.0.9")
     for host in world.hosts.values():
         host.settings = replace(host.settings, excluded=(Range(address, address + 1),))
-        restart(world, host.name)
+        restart(world, host.name, run_ms=3_000)
     world.run_for(10_000)
     assert world.owner_of("10.0.0.9") == "h2"
     remove_while_running(world, "h2")
@@ -142,10 +138,11 @@ def test_a_clock_that_is_set_forward_at_a_restart_does_not_shorten_it(step_ms: i
     world.hosts["h1"].clock.set(world.loop.now, step_ms=step_ms)
     world.restart("h1")
     world.run_for(12_000)
-    answer(world, "h1", Release("found"))
+    if is_leased:
+        answer(world, "h1", Release("found"))
     fixed = ClaimAddress("next", lease.at, 27, 1_000, is_new=True)
 
-    assert not isinstance(answer(world, "h1", fixed), Leased)
+    refusal(world, "h1", fixed, RequestTimeoutError)
 
     world.run_for(30_000)
     leased(answer(world, "h1", fixed))
@@ -161,21 +158,21 @@ def with_exclusion_after_a_takeover() -> tuple[World, int]:
     first, end, *_ = max(host.disk.durable.quarantine.values(), key=lambda rest: rest.end - rest.start)
     assert end > first + 1
     host.settings = replace(host.settings, excluded=(Range(first, first + 1),))
-    restart(world, "h1")
+    restart(world, "h1", run_ms=3_000)
     return world, first
 
 
 def test_a_rest_goes_on_for_an_address_that_is_excluded_at_a_restart() -> None:
     world, first = with_exclusion_after_a_takeover()
 
-    assert not isinstance(answer(world, "h1", ClaimAddress("next", first, 27, 1_000, is_new=True)), Leased)
+    refusal(world, "h1", ClaimAddress("next", first, 27, 1_000, is_new=True), RequestTimeoutError)
 
 
 def test_no_restart_brings_back_a_rest_that_has_ended() -> None:
     world, first = with_exclusion_after_a_takeover()
     world.run_for(60_000)
 
-    restart(world, "h1")
+    restart(world, "h1", run_ms=3_000)
 
     leased(answer(world, "h1", ClaimAddress("next", first + 1, 27, 1_000, is_new=True)))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.holders import answer
+from support.verbs import answer, submit
 
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import Allocate, Leased
@@ -22,7 +22,7 @@ def clones_of_a_template(seed: int) -> World:
     )
     template = world.hosts["h1"]
     template.start()
-    world.ask("h1", Prime(20_000))
+    submit(world, "h1", Prime(20_000))
     world.run_for(5_000)
     world.crash("h1")
     for name in CLONES[1:]:
@@ -68,7 +68,7 @@ def test_clones_never_form_two_rings(seed: int) -> None:
                 world.loop.after(rng.below(3_000), world.restart, one)
             case _:
                 if world.hosts[one].up:
-                    world.ask(one, Prime(20_000))
+                    submit(world, one, Prime(20_000))
         world.run_for(rng.below(2_000))
         found |= rings(world)
     world.network.mend_all()

@@ -6,8 +6,8 @@ from itertools import permutations
 from pathlib import Path
 
 import pytest
-from support.holders import answer
 from support.two_rings import two_rings
+from support.verbs import answer
 
 import ringipam
 from ringipam import features

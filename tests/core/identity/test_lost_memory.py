@@ -82,7 +82,7 @@ def test_s12_a_disk_on_which_only_leases_went_back_is_noticed_and_what_is_held_i
     solo.receive(B, Recall(held))
 
     assert fenced(solo)
-    assert isinstance(solo.answer(Allocate("new", None, 1_000)), FencedError)
+    solo.refusal(Allocate("new", None, 1_000), FencedError)
     assert solo.answer(Leases("kept")) == LeaseList((kept,))
 
 
@@ -443,7 +443,7 @@ def test_with_verify_a_host_takes_no_part_in_a_removal_before_all_others_have_co
         ask = AskRemoval(9, targets, False, *ALL_ADDRESSES, (), b"", solo.now)
         return any(isinstance(answer, PromiseRemoval) for answer in solo.receive(B, ask))
 
-    assert isinstance(solo.answer(RemovePeers((C,), 5_000, off=True)), FencedError)
+    solo.refusal(RemovePeers((C,), 5_000, off=True), FencedError)
     assert not promised(C), "D might know more"
     assert promised(C, D)
 

@@ -9,10 +9,10 @@ from support.lost_memory import entry, owner_of_all, removed, status
 from support.peers import ALL, B, C
 from support.removal import HALF, A, answered, coordinator
 from support.solo import ME, Solo, claim, ip
+from support.verbs import answer, refusal
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases, Release
-from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowConflicts
 from ringipam.core.durable import BeginAnew, PutTokens
 from ringipam.core.events import Persist, Rebuild
@@ -144,30 +144,29 @@ def test_a_container_that_starts_again_on_an_old_disk_does_not_get_the_address_t
     """The host was restored from a snapshot, and its old containers start again one by one."""
     world = World(hosts=2, init="consensus=2", address_range="10.0.0.0/28", checked=False)
 
-    def ask(host: str, verb: Verb) -> Answer:
-        request = world.ask(host, verb)
-        world.run_for(6_000)
-        return request.answer
-
     h1 = world.hosts["h1"]
-    first = ask("h1", Allocate("web", None, 5_000))
-    assert isinstance(first, Leased)
+    first = answer(world, "h1", Allocate("web", None, 5_000))
+    world.run_for(6_000)
     snapshot = h1.disk.read()
-    ask("h1", Release("web"))
-    assert isinstance(ask("h2", claim("db", str(first.lease.address), 28)), Leased)
+    answer(world, "h1", Release("web"))
+    world.run_for(6_000)
+    answer(world, "h2", claim("db", str(first.lease.address), 28))
+    world.run_for(6_000)
     world.crash("h1")
     world.went_back(h1, snapshot, "its machine was restored")
     world.restart("h1")
     world.run_for(5_000)
 
-    assert isinstance(ask("h1", Allocate("web", None, 5_000)), FencedError)
-    assert isinstance(ask("h1", claim("web", str(first.lease.address), 28)), FencedError)
-    assert isinstance(ask("h1", Rejoin()), dict)
-    assert isinstance(ask("h1", Allocate("web", None, 5_000)), NotReadyError)
-    ask("h1", Release("web"))
-    ask("h2", RemovePeers(tuple(world.lost_peers), 5_000, off=True))
-    world.run_for(30_000)
-    again = ask("h1", Allocate("web", None, 5_000))
+    refusal(world, "h1", Allocate("web", None, 5_000), FencedError)
+    refusal(world, "h1", claim("web", str(first.lease.address), 28), FencedError)
+    answer(world, "h1", Rejoin())
+    world.run_for(6_000)
+    refusal(world, "h1", Allocate("web", None, 5_000), NotReadyError)
+    answer(world, "h1", Release("web"))
+    world.run_for(6_000)
+    answer(world, "h2", RemovePeers(tuple(world.lost_peers), 5_000, off=True))
+    world.run_for(36_000)
+    again = answer(world, "h1", Allocate("web", None, 5_000))
 
     assert isinstance(again, Leased), again
     assert again.lease.address != first.lease.address
@@ -199,7 +198,7 @@ def test_two_hosts_that_have_removed_each_other_can_rejoin() -> None:
     solo = removed()
     solo.receive(B, Members((Member(B, "b:6783", 60, Health.DEAD, (), Standing.REMOVED),), ()))
 
-    assert isinstance(solo.answer(Rejoin()), dict)
+    solo.answer(Rejoin())
 
 
 def test_a_fenced_host_linked_only_to_another_ring_stays_in_its_own() -> None:
@@ -221,7 +220,7 @@ def test_a_healthy_member_is_refused_to_rejoin() -> None:
     solo = owner_of_all()
     before = deepcopy(solo.stored)
 
-    assert isinstance(solo.answer(Rejoin()), RequestError)
+    solo.refusal(Rejoin(), RequestError)
     assert solo.stored == before
 
 
@@ -238,7 +237,7 @@ def test_a_host_that_is_cut_off_does_not_rejoin_as_nobody_would_know_whose_its_l
     assert solo.stored.meta == before
 
     solo.link(B)
-    assert isinstance(solo.answer(Rejoin()), dict)
+    solo.answer(Rejoin())
 
 
 def test_a_rejoin_waits_for_a_link_that_is_about_to_return() -> None:
@@ -283,7 +282,7 @@ def test_a_host_whose_cable_has_just_been_pulled_does_not_rejoin_either() -> Non
     solo.restart()
     solo.link(B)
     solo.replies[B] = answers
-    assert isinstance(solo.answer(Rejoin()), dict)
+    solo.answer(Rejoin())
     assert solo.latest[B, Introduce] == first, "members hold it durably, so it is the same one"
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from support.blocks import lost
-from support.holders import answer, cut_off, in_doubt, leased
+from support.holders import in_doubt, leased
 from support.reboots import remove
+from support.verbs import answer, cut_off
 from support.worlds import world_of
 
 from ringipam.api.cluster import Resolve
@@ -23,7 +24,7 @@ def test_after_the_advised_removal_a_resolved_conflict_waits_for_the_new_peer() 
     world.restart("h2")
     world.run_for(20_000)
     remove(world, "h2", first)
-    block = leased(answer(world, "h3", AllocateBlock("net", 29, world.subnet("10.0.0.96/29"), 60_000)))
+    block = leased(answer(world, "h3", AllocateBlock("net", 29, world.subnet("10.0.0.96/29"), 60_000), limit_ms=40_000))
     second = host.settings.peer
     cut_off(world, "h2")
     world.crash("h2")

@@ -6,7 +6,8 @@ from dataclasses import replace
 from itertools import permutations
 
 import pytest
-from support.holders import allocate_all, answer, in_doubt, leased
+from support.holders import allocate_all, in_doubt, leased
+from support.verbs import answer, refusal, submit
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply, Rejoin, RemovePeers, Resolve
@@ -38,7 +39,7 @@ def all_fenced(hosts: tuple[str, ...] = HOSTS) -> tuple[World, str]:
 
 def issued_after_the_removal_of(world: World, former: tuple[str, ...]) -> dict[str, str]:
     world.run_for(15_000)
-    assert isinstance(answer(world, "h1", RemovePeers(former, 15_000, off=True)), dict)
+    answer(world, "h1", RemovePeers(former, 15_000, off=True))
     world.run_for(40_000)
     return allocate_all(world, *HOSTS)
 
@@ -74,11 +75,11 @@ def test_hosts_that_rejoin_at_the_same_moment_do_not_all_forget_their_ring(order
 def test_a_host_whose_rejoin_has_failed_is_still_a_witness() -> None:
     world, _ = all_fenced()
     world.crash("h1")
-    assert isinstance(answer(world, "h2", Rejoin()), NotReadyError)
+    refusal(world, "h2", Rejoin(), NotReadyError)
     world.restart("h1")
     world.run_for(8_000)
 
-    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    answer(world, "h1", Rejoin())
 
 
 @pytest.mark.parametrize(("delay_ms", "apart_ms"), [(100, 70), (280, 190)], ids=["quick", "slower than a repeat"])
@@ -91,12 +92,12 @@ def test_three_hosts_do_not_each_rely_on_the_next_one(delay_ms: int, apart_ms: i
         world.network.slow(one, other, delay_ms)
 
     for name in hosts:
-        world.ask(name, Rejoin())
+        submit(world, name, Rejoin(), may_fail=NotReadyError)
         world.run_for(apart_ms)
     world.network.slow("h2", "h3", 0)
     world.run_for(15_000)
     if world.hosts["h1"].settings.peer in former:  # it goes last, and its request may have timed out
-        assert isinstance(answer(world, "h1", Rejoin()), dict)
+        answer(world, "h1", Rejoin())
 
     assert user not in issued_after_the_removal_of(world, former)
 
@@ -108,13 +109,13 @@ def greeted_by_h2_alone(unsaid: set[type]) -> tuple[World, int]:
     h3 = world.hosts["h3"]
     world.crash("h3")
     world.run_for(10_000)
-    assert isinstance(answer(world, "h1", RemovePeers((h3.settings.peer,), 15_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((h3.settings.peer,), 15_000, off=True))
     world.crash("h1")
     for host in world.hosts["h1"], h3:
         host.settings = replace(host.settings, dial=("h2:6783",))
     world.restart("h3")
     world.run_for(3_000)
-    assert isinstance(answer(world, "h3", Rejoin()), dict)
+    answer(world, "h3", Rejoin())
     world.network.unsaid = frozenset(unsaid)
     world.run_for(4_000)
     return world, lease.at
@@ -137,5 +138,5 @@ def test_no_address_is_taken_before_its_owner_is_known() -> None:
     world, address = greeted_by_h2_alone({Ranges, Rumour})
     assert in_doubt(world, "h3")
 
-    assert isinstance(answer(world, "h3", Resolve(address, address + 1, take=True)), NotReadyError)
+    refusal(world, "h3", Resolve(address, address + 1, take=True), NotReadyError)
     assert not world.hosts["h3"].peer.ring.at(address).owner

@@ -7,10 +7,11 @@ from copy import deepcopy
 from dataclasses import replace
 
 import pytest
-from support.holders import allocate_all, answer
+from support.holders import allocate_all
 from support.lost_memory import restarted_with_verify
 from support.peers import B
 from support.solo import granted, request
+from support.verbs import answer, refusal, submit
 from support.worlds import world_of
 
 from ringipam.api.cluster import RemovePeers
@@ -116,11 +117,11 @@ def test_a_removed_host_that_is_switched_on_issues_nothing_before_it_hears_of_it
     world = ring(2, verify=verify)
     world.crash("h2")
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 20_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 20_000, off=True))
     world.run_for(5_000)
     world.restart("h2")
 
-    assert isinstance(answer(world, "h2", Allocate("new", None, 5_000)), FencedError)
+    refusal(world, "h2", Allocate("new", None, 5_000), FencedError)
 
 
 def test_without_verify_a_host_that_reaches_nobody_waits_for_two_seconds_at_most() -> None:
@@ -167,7 +168,7 @@ def test_status_blames_neither_an_election_nor_a_full_range_for_the_wait() -> No
         world.crash(host)
     world.restart("h1")
     world.run_for(20_000)
-    world.ask("h1", Allocate("web", None, 30_000))
+    submit(world, "h1", Allocate("web", None, 30_000))
     world.run_for(1_000)
 
     status = answer(world, "h1", ShowStatus())

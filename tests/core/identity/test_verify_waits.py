@@ -6,16 +6,18 @@ from dataclasses import replace
 
 import pytest
 from support.disks import start_with
-from support.holders import answer, leased
+from support.holders import leased
 from support.peers import B
 from support.removal import HALF, A, entry, gossip
 from support.solo import Solo
+from support.verbs import answer, refusal
 from support.worlds import allocate, leases_on, world_of
 
 from ringipam.api.cluster import Leave
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.holders.kinds.virtual import GroupUse
 from ringipam.core.wire.links import Recall
+from ringipam.errors import FencedError, NotReadyError
 from sim.world.cluster import World
 
 
@@ -42,7 +44,7 @@ def test_a_first_host_from_before_the_others_joined_waits_for_their_call(alone: 
 
     restart_with_verify(alone, "h1")
 
-    assert not isinstance(answer(alone, "h1", ClaimAddress("db", web.at, 24, 10_000)), Leased)
+    refusal(alone, "h1", ClaimAddress("db", web.at, 24, 10_000), FencedError)
 
 
 def test_a_host_that_is_alone_goes_on_after_that_time(alone: World) -> None:
@@ -57,7 +59,7 @@ def test_a_newcomer_does_not_shorten_that_time(alone: World) -> None:
     restart_with_verify(alone, "h1")
     alone.add_host("h3", "observer", ["h1"]).start()
 
-    assert not isinstance(answer(alone, "h1", Allocate("web", None, 4_500)), Leased)
+    refusal(alone, "h1", Allocate("web", None, 4_500), NotReadyError)
 
 
 def test_a_newcomer_does_not_answer_for_a_peer(alone: World) -> None:
@@ -68,7 +70,7 @@ def test_a_newcomer_does_not_answer_for_a_peer(alone: World) -> None:
     alone.add_host("h3", "observer", ["h1"]).start()
 
     for _ in "first start", "second start":
-        assert "start a PEER" in str(answer(alone, "h1", Allocate("web", None, 15_000)))
+        refusal(alone, "h1", Allocate("web", None, 15_000), NotReadyError, "start a PEER")
         assert GroupUse(alone.hosts["h1"].peer.state).verifies
         alone.crash("h1")
         alone.restart("h1")
@@ -100,7 +102,7 @@ def test_a_host_whose_only_member_has_left_waits_too(alone: World) -> None:
     alone.crash("h1")
     restart_with_verify(alone, "h1")
 
-    assert not isinstance(answer(alone, "h1", Allocate("web", None, 4_500)), Leased)
+    refusal(alone, "h1", Allocate("web", None, 4_500), NotReadyError)
     assert leased(answer(alone, "h1", Allocate("web", None, 2_000)))
 
 

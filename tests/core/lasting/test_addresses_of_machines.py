@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, apply, lease_for, leased
+from support.holders import apply, lease_for, leased
 from support.removed_machines import OFFERED_MS, removed
 from support.solo import ip
+from support.verbs import answer, answer_or_refusal, refusal, restart, submit, until
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply, Leave, Rejoin, RemovePeers
@@ -14,7 +15,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core import keys
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.core.wire.space import Grant
-from ringipam.errors import InUseError, NotReadyError
+from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError
 from ringipam.features.importing.ground import Gather
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import Range
@@ -45,7 +46,7 @@ def test_no_host_takes_the_address_of_a_removed_machine_as_a_named_gateway(runti
     claim = ClaimAddress(gateway_id(lease.block), lease.at, lease.prefix_len, 5_000)
     verb = CheckGateway(lease.at) if runtime == "cni" else claim
 
-    assert isinstance(answer(world, "h2", verb), InUseError)
+    refusal(world, "h2", verb, InUseError)
     world.run_for(OFFERED_MS)
     assert isinstance(answer(world, "h2", verb), GatewayAllowed | Leased)
 
@@ -68,7 +69,7 @@ def test_a_host_that_started_after_the_pool_was_removed_takes_no_resting_address
     assert answer(world, "h1", RemoveMachine("m1")) is None
     world.run_for(5_000)
 
-    assert isinstance(answer(world, "h3", CheckGateway(lease.at)), InUseError)
+    refusal(world, "h3", CheckGateway(lease.at), InUseError)
     world.run_for(OFFERED_MS)
     assert isinstance(answer(world, "h3", CheckGateway(lease.at)), GatewayAllowed)
 
@@ -78,8 +79,8 @@ def test_a_host_that_rejoins_remembers_which_pools_had_dhcp() -> None:
     apply(world, "h1")
     world.run_for(5_000)
 
-    assert isinstance(answer(world, "h3", Leave(20_000)), dict)
-    assert isinstance(answer(world, "h3", Rejoin()), dict)
+    answer(world, "h3", Leave(20_000))
+    answer(world, "h3", Rejoin())
     world.run_for(5_000)
 
     assert SPAN.start in world.hosts["h3"].peer.state.pools.had_dhcp
@@ -90,8 +91,7 @@ def test_the_address_of_a_removed_machine_rests_anew_after_a_restart() -> None:
     world, lease = removed()
     world.run_for(OFFERED_MS - 30_000)
     for host in world.hosts:
-        world.crash(host)
-        world.restart(host)
+        restart(world, host)
     world.run_for(60_000)
 
     assert next_address(world, "h1") != lease.at
@@ -101,8 +101,7 @@ def test_a_rest_that_has_ended_does_not_begin_again() -> None:
     world, lease = removed()
     world.run_for(OFFERED_MS + 15_000)
     for host in world.hosts:
-        world.crash(host)
-        world.restart(host)
+        restart(world, host)
     world.run_for(40_000)
 
     assert next_address(world, "h1") == lease.at
@@ -118,7 +117,9 @@ def test_the_address_of_a_removed_machine_rests_with_a_new_owner() -> None:
     assert isinstance(removal, dict), removal
     world.run_for(60_000)
 
-    claimed = [answer(world, other, Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+    claimed = [
+        answer(world, other, Allocate(f"c{number}", SPAN, 2_000), may_fail=RequestTimeoutError) for number in range(6)
+    ]
 
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
 
@@ -137,7 +138,9 @@ def test_the_address_of_a_removed_machine_rests_with_a_host_that_has_joined_sinc
     assert isinstance(removal, dict), removal
     world.run_for(60_000)
 
-    claimed = [answer(world, name, Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+    claimed = [
+        answer(world, name, Allocate(f"c{number}", SPAN, 2_000), may_fail=RequestTimeoutError) for number in range(6)
+    ]
 
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
 
@@ -157,7 +160,9 @@ def test_an_address_rests_with_a_newcomer_that_learns_of_the_plan_first_and_the_
     assert isinstance(removal, dict), removal
     world.run_for(60_000)
 
-    claimed = [answer(world, "new", Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+    claimed = [
+        answer(world, "new", Allocate(f"c{number}", SPAN, 2_000), may_fail=RequestTimeoutError) for number in range(6)
+    ]
 
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
 
@@ -188,7 +193,7 @@ def test_of_machines_with_its_name_only_the_same_hardware_claims_it_at_once(mac:
     world, lease = removed()
     assert answer(world, "h1", PutMachine("m1", mac)) is None
 
-    claimed = answer(world, "h1", ClaimAddress("machine:m1", lease.at, 29, 5_000))
+    claimed = answer_or_refusal(world, "h1", ClaimAddress("machine:m1", lease.at, 29, 5_000))
 
     assert isinstance(claimed, Leased) == (mac == lease.mac)
 
@@ -224,13 +229,13 @@ def test_a_request_that_fails_does_not_end_the_lease_that_another_one_was_told(s
     for _ in range(3):
         world.drop_next(StoreLasting)
 
-    world.ask("h1", AddressMachine("m1", POOL, 500))
+    submit(world, "h1", AddressMachine("m1", POOL, 500), may_fail=NotReadyError)
     world.run_for(10)
-    told = answer(world, "h1", AddressMachine("m1", POOL, 8_000))
+    told = answer(world, "h1", AddressMachine("m1", POOL, 8_000), may_fail=NotReadyError)
     world.run_for(15_000)
 
     if isinstance(told, Leased):  # a slow DHCP server lets both fail
-        assert isinstance(answer(world, "h1", ClaimAddress("next", told.lease.at, 29, 5_000)), InUseError)
+        refusal(world, "h1", ClaimAddress("next", told.lease.at, 29, 5_000), InUseError)
 
 
 @pytest.mark.feature("importing")
@@ -251,16 +256,14 @@ def test_an_address_rests_inside_a_range_that_an_import_has_got_after_a_partitio
 
     assert answer(world, "h3", Gather((Range(lease.at - 1, lease.at + 1),))) is None
 
-    assert isinstance(answer(world, "h3", ClaimAddress("user:bob", lease.at, 29, 30_000)), InUseError)
+    refusal(world, "h3", ClaimAddress("user:bob", lease.at, 29, 30_000), InUseError)
 
 
 def test_a_machine_without_a_known_mac_address_does_not_claim_it_at_once() -> None:
     """`machine add` could then give it to other hardware."""
     world, lease = removed()
 
-    claimed = answer(world, "h1", ClaimAddress("machine:m1", lease.at, 29, 5_000))
-
-    assert isinstance(claimed, InUseError)
+    refusal(world, "h1", ClaimAddress("machine:m1", lease.at, 29, 5_000), InUseError)
 
 
 def test_an_address_rests_with_a_host_that_gets_it_before_it_learns_of_the_removal() -> None:
@@ -276,13 +279,15 @@ def test_an_address_rests_with_a_host_that_gets_it_before_it_learns_of_the_remov
     world.network.unsaid = frozenset([StoreLasting, Grant])
     world.network.mend_all()
     claim = world.ask("h3", ClaimAddress("user:bob", lease.at, 29, 30_000))
-    assert world.run_until(lambda: world.owner_of(str(lease.address)) == "h3", 20_000)
+    until(world, lambda: world.owner_of(str(lease.address)) == "h3", 20_000)
     world.cancel(claim)
     world.run_for(1_000)
     world.network.unsaid = frozenset()
     world.run_for(60_000)
 
-    claimed = [answer(world, "h3", Allocate(f"c{number}", SPAN, 2_000)) for number in range(6)]
+    claimed = [
+        answer(world, "h3", Allocate(f"c{number}", SPAN, 2_000), may_fail=RequestTimeoutError) for number in range(6)
+    ]
 
     assert lease.at not in [found.lease.at for found in claimed if isinstance(found, Leased)]
 
@@ -295,18 +300,18 @@ def test_a_late_removal_ends_no_lease_that_a_silent_server_offers_again() -> Non
     assert answer(world, "h1", PutMachine("m1", "02:00:5e:10:00:01")) is None
     lease = leased(answer(world, "h1", AddressMachine("m1", POOL, 8_000)))
     world.run_for(3_000)
-    world.ask("h4", RemoveMachine("m1"))
-    assert world.run_until(lambda: not world.hosts["h1"].disk.durable.register[lease.at].lease.mac, 1_000)
+    submit(world, "h4", RemoveMachine("m1"), may_fail=NotReadyError)
+    until(world, lambda: not world.hosts["h1"].disk.durable.register[lease.at].lease.mac, 1_000)
     world.network.cut_between(["h4"], ["h1", "h2", "h3"])
     world.run_for(SLOWEST_MS + 50)
     leased(answer(world, "h3", AddressMachine("m1", POOL, 8_000)))
     world.network.mend_all()
     world.network.cut_between(["h2"], ["h1", "h3", "h4"])
-    world.ask("h3", RemoveMachine("m1"))
+    submit(world, "h3", RemoveMachine("m1"), may_fail=NotReadyError)
     world.run_for(10_000)
 
     assert servers.offers["h2"] == {lease.at: lease.mac}
-    assert isinstance(answer(world, "h1", ClaimAddress("next", lease.at, 29, 5_000)), InUseError)
+    refusal(world, "h1", ClaimAddress("next", lease.at, 29, 5_000), InUseError)
 
 
 def test_a_failed_choice_between_two_machines_with_one_name_does_not_choose_the_other_one() -> None:
@@ -329,7 +334,7 @@ def test_a_failed_choice_between_two_machines_with_one_name_does_not_choose_the_
     world.crash("h3")
     world.run_for(8_000)
 
-    assert isinstance(answer(world, "h1", PutMachine("m1", first)), NotReadyError)
+    refusal(world, "h1", PutMachine("m1", first), NotReadyError)
     world.restart("h3")
     world.run_for(60_000)
 
@@ -342,14 +347,14 @@ def test_no_address_of_a_group_is_claimed_by_somebody_or_a_broadcast_address(fir
     world = world_of(checked=False)
     lease_for(world, "h2", ClaimAddress("c1", ip("192.0.2.9"), 24, 5_000, outside=True))
 
-    assert isinstance(answer(world, "h1", Apply(Plan(group={"web": Group((first, "192.0.2.10/24"))}))), InUseError)
+    refusal(world, "h1", Apply(Plan(group={"web": Group((first, "192.0.2.10/24"))})), InUseError)
 
 
 def test_only_the_removed_machine_itself_can_claim_its_address_at_once() -> None:
     world, lease = removed()
     world.run_for(2_000)
 
-    assert isinstance(answer(world, "h1", ClaimAddress("machine:m2", lease.at, lease.prefix_len, 5_000)), InUseError)
+    refusal(world, "h1", ClaimAddress("machine:m2", lease.at, lease.prefix_len, 5_000), InUseError)
     answer(world, "h1", PutMachine("m1", lease.mac))
     lease_for(world, "h1", ClaimAddress(lease.id, lease.at, lease.prefix_len, 5_000))
 
@@ -365,4 +370,4 @@ def test_the_address_of_a_machine_rests_although_its_pool_was_removed_first() ->
     assert answer(world, "h1", RemoveMachine("m1")) is None
     world.run_for(35_000)
 
-    assert not isinstance(answer(world, "h1", ClaimAddress("c1", lease.at, 24, 5_000, is_new=True)), Leased)
+    refusal(world, "h1", ClaimAddress("c1", lease.at, 24, 5_000, is_new=True), RequestTimeoutError)

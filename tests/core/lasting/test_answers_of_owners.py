@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer, refusal, submit, until
 
 from ringipam.api.cluster import Leave
 from ringipam.api.leases import Allocate, Leased, Release
+from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine
 from sim.world.cluster import World
 
@@ -40,7 +42,7 @@ def test_a_host_with_an_old_disk_does_not_confirm_a_released_address(world: Worl
     answer(world, "h1", Release(ANN.id))
     world.restart("h3")
 
-    assert not isinstance(answer(world, "h3", ANN), Leased)
+    refusal(world, "h3", ANN, NotReadyError)
 
 
 def test_a_host_with_an_old_disk_is_not_given_the_answer_to_a_forgotten_question(world: World) -> None:
@@ -50,13 +52,13 @@ def test_a_host_with_an_old_disk_is_not_given_the_answer_to_a_forgotten_question
 
     assert answer(world, "h3", AssociateMachine("m1", address)) is None
 
-    assert "is used by the machines m1" in str(answer(world, "h1", Release(ANN.id)))
+    refusal(world, "h1", Release(ANN.id), NotReadyError, "is used by the machines m1")
 
 
 def test_a_repeated_answer_does_not_confirm_an_address_that_was_released_since(world: World) -> None:
     request = world.ask("h3", ANN)
     number = max(one.number for one in world.hosts["h1"].disk.durable.register.values())
-    world.run_until(lambda: any(one.number > number for one in world.hosts["h1"].disk.durable.register.values()), 1_000)
+    until(world, lambda: any(one.number > number for one in world.hosts["h1"].disk.durable.register.values()), 1_000)
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
     world.run_for(1_000)
     answer(world, "h1", Release(ANN.id))
@@ -71,9 +73,9 @@ def test_a_repeated_answer_does_not_confirm_an_address_that_was_released_since(w
 def test_a_late_release_does_not_end_a_lease_that_was_asked_for_during_another_confirmation(world: World) -> None:
     for host, late_ms in ("h2", 5_500), ("h3", 4_600), ("h4", 4_600):
         world.network.clog(host, "h1", world.loop.now + late_ms)
-    world.ask("h1", ANN)
+    submit(world, "h1", ANN)
     world.run_for(100)
-    assert "not confirmed" in str(answer(world, "h2", Release(ANN.id)))
+    refusal(world, "h2", Release(ANN.id), NotReadyError, "not confirmed")
 
     lease = leased(answer(world, "h1", ANN))
 
@@ -95,7 +97,7 @@ def test_requests_for_one_user_that_overlap_all_succeed(world: World) -> None:
 
 def test_a_refusal_names_the_owner_that_it_is_about(world: World) -> None:
     world.crash("h4")
-    world.ask("h1", Leave(timeout_ms=60_000))
+    submit(world, "h1", Leave(timeout_ms=60_000))
     world.run_for(10_000)
 
-    assert "h1 is leaving" in str(answer(world, "h2", Release(ANN.id)))
+    refusal(world, "h2", Release(ANN.id), NotReadyError, "h1 is leaving")

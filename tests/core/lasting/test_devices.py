@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from support.absences import lose_disk, remove
-from support.holders import allocate_all, answer, cut_off, in_doubt, leased
+from support.absences import remove
+from support.holders import allocate_all, in_doubt, leased
 from support.solo import ip
-from support.worlds import allocate, world_of
+from support.verbs import answer, answer_or_refusal, cut_off, lose_disk, refusal, submit
+from support.worlds import SOON_MS, allocate, world_of
 
 from ringipam.api.cluster import Apply, Leave, RemovePeers
 from ringipam.api.leases import (
@@ -36,24 +37,22 @@ def test_a_printer_keeps_its_address_when_the_host_on_which_it_was_claimed_is_re
     """As in docs/address-plan.md."""
     world = world_of()
     printers = Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)})
-    assert isinstance(answer(world, "h1", Apply(printers)), dict)
+    answer(world, "h1", Apply(printers))
     world.run_for(2_000)
     address = ip("10.0.0.200")
     assert isinstance(answer(world, "h3", ClaimAddress("laser1", address, 26, 5_000)), Leased)
     world.run_for(5_000)
     world.orders.kill(world.hosts["h3"])
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True))
     world.run_for(35_000)
-    claimed = answer(world, "h1", ClaimAddress("laser2", address, 26, 5_000))
-
-    assert isinstance(claimed, InUseError), claimed
+    refusal(world, "h1", ClaimAddress("laser2", address, 26, 5_000), InUseError)
 
 
 def test_a_host_releases_only_the_devices_that_were_claimed_there() -> None:
     """Two hosts can use one id, as Weave's clients do."""
     world = world_of()
-    assert isinstance(answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)}))), dict)
+    answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)})))
     world.run_for(2_000)
     for host, address in (("h1", "10.0.0.200"), ("h2", "10.0.0.201"), ("h3", "10.0.0.202")):
         assert isinstance(answer(world, host, ClaimAddress("printer", ip(address), 26, 5_000)), Leased)
@@ -65,9 +64,7 @@ def test_a_host_releases_only_the_devices_that_were_claimed_there() -> None:
     assert [one.class_ for one in answer(world, "h1", Release("printer")).leases] == ["static"]
     world.run_for(2_000)
     assert held() == ["10.0.0.201", "10.0.0.202"]
-    refused = answer(world, "h1", Release("printer"))
-    assert isinstance(refused, NotFoundError)
-    assert "h2" in refused.message
+    refusal(world, "h1", Release("printer"), NotFoundError, "h2")
     assert isinstance(answer(world, "h1", Release("printer", address=ip("10.0.0.202"))), LeaseList)
     world.run_for(2_000)
     assert held() == ["10.0.0.201"]
@@ -89,23 +86,19 @@ def test_users_cannot_set_the_labels_by_which_ringipam_knows_who_uses_an_address
 
 def test_a_machine_whose_removal_is_not_confirmed_keeps_its_address() -> None:
     world = world_of(3, address_range="10.0.0.0/27", checked=False)
-    assert isinstance(answer(world, "h1", Apply(Plan(pool={"metal": Pool("10.0.0.0/28")}))), dict)
+    answer(world, "h1", Apply(Plan(pool={"metal": Pool("10.0.0.0/28")})))
     assert answer(world, "h1", PutMachine("m1", MAC)) is None
     leased = answer(world, "h1", AddressMachine("m1", "metal", 5_000))
     assert isinstance(leased, Leased), leased
     for other in ("h2", "h3"):
         world.cut("h1", other)
 
-    refused = answer(world, "h1", RemoveMachine("m1"))
-    assert isinstance(refused, NotReadyError)
-    assert "not confirmed" in refused.message
+    refusal(world, "h1", RemoveMachine("m1"), NotReadyError, "not confirmed")
     world.run_for(35_000)
-    claimed = answer(world, "h1", ClaimAddress("container", leased.lease.at, 28, 5_000))
-
-    assert isinstance(claimed, InUseError), claimed
+    refusal(world, "h1", ClaimAddress("container", leased.lease.at, 28, 5_000), InUseError)
 
 
-def test_a_floating_address_is_not_free_while_a_machine_uses_it_on_the_other_side_of_a_partition() -> None:
+def test_a_floating_address_is_not_attached_while_its_owner_is_on_the_other_side_of_a_partition() -> None:
     world = world_of(5, copies=1, address_range="10.0.0.0/27", checked=False)
     floating = answer(world, "h1", Allocate("user:ann", None, 5_000))
     assert isinstance(floating, Leased)
@@ -116,39 +109,34 @@ def test_a_floating_address_is_not_free_while_a_machine_uses_it_on_the_other_sid
             world.cut(host, other)
     world.run_for(12_000)
 
-    attached = answer(world, "h3", AssociateMachine("m1", floating.lease.at))
+    refusal(world, "h3", AssociateMachine("m1", floating.lease.at), NotReadyError, "is not confirmed")
     answer(world, "h1", Release("user:ann"))
-    world.run_for(35_000)
-    issued = allocate_all(world, "h1", "h2")
-
-    assert attached is not None or str(floating.lease.address) not in issued
 
 
 def test_an_address_is_claimed_for_a_device_only_once_another_host_has_stored_that() -> None:
     """Otherwise it would be lost with the host on which it was claimed."""
     world = world_of(checked=False)
-    assert isinstance(answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)}))), dict)
+    answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)})))
     world.run_for(2_000)
     owner = world.owner_of("10.0.0.200")
     for other in {"h1", "h2", "h3", "h4"} - {owner}:
         world.cut(owner, other)
     world.run_for(12_000)
 
-    alone = answer(world, owner, ClaimAddress("laser1", ip("10.0.0.200"), 26, 3_000))
+    refusal(world, owner, ClaimAddress("laser1", ip("10.0.0.200"), 26, 3_000), NotReadyError)
     world.network.mend_all()
     world.run_for(5_000)
 
-    assert isinstance(alone, NotReadyError), alone
     assert isinstance(answer(world, owner, ClaimAddress("laser1", ip("10.0.0.200"), 26, 5_000)), Leased)
 
 
 def test_a_device_of_another_host_with_the_same_id_has_its_address_for_itself() -> None:
     world = world_of()
-    assert isinstance(answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)}))), dict)
+    answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)})))
     world.run_for(2_000)
     assert isinstance(answer(world, "h2", ClaimAddress("printer", ip("10.0.0.200"), 26, 5_000)), Leased)
 
-    assert isinstance(answer(world, "h3", ClaimAddress("printer", ip("10.0.0.200"), 26, 5_000)), InUseError)
+    refusal(world, "h3", ClaimAddress("printer", ip("10.0.0.200"), 26, 5_000), InUseError)
     assert isinstance(answer(world, "h2", ClaimAddress("printer", ip("10.0.0.200"), 26, 5_000)), Leased)
 
 
@@ -165,18 +153,18 @@ def test_an_address_for_a_device_that_is_claimed_together_with_another_is_known_
 
 def test_a_repeated_release_of_a_container_does_not_end_a_device_of_a_host_that_is_gone() -> None:
     world = world_of(checked=False)
-    assert isinstance(answer(world, "h1", Apply(Plan(pool={"p": Pool("10.0.0.192/26", managed=False)}))), dict)
+    answer(world, "h1", Apply(Plan(pool={"p": Pool("10.0.0.192/26", managed=False)})))
     world.run_for(2_000)
     address = ip("10.0.0.200")
     leased(answer(world, "h3", ClaimAddress("db", address, 26, 5_000)))
-    assert isinstance(answer(world, "h3", Leave(20_000)), dict)
+    answer(world, "h3", Leave(20_000))
     world.run_for(10_000)
     allocate(world, "h1", ["db"])
 
-    for _ in range(2):
-        answer(world, "h1", Release("db"))
+    answer(world, "h1", Release("db"))
+    refusal(world, "h1", Release("db"), NotFoundError, "was claimed on h3")
 
-    assert not isinstance(answer(world, "h1", ClaimAddress("other", address, 26, 5_000)), Leased)
+    refusal(world, "h1", ClaimAddress("other", address, 26, 5_000), InUseError)
 
 
 @pytest.mark.parametrize("is_alone", [False, True])
@@ -189,13 +177,13 @@ def test_a_printer_outlives_a_host_that_leaves_right_after_it_has_got_a_pool(is_
     world.run_for(30_000)
     answer(world, "h3", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)})))
 
-    left = answer(world, "h3", Leave(20_000, drop_leases=True))
+    left = answer_or_refusal(world, "h3", Leave(20_000, drop_leases=True))
 
     assert ("no other host knows the device printer" if is_alone else "heirs") in str(left)
     for name in down:
         world.restart(name)
     world.run_for(20_000)
-    assert isinstance(answer(world, "h1", ClaimAddress("other", address, 26, 5_000)), InUseError)
+    refusal(world, "h1", ClaimAddress("other", address, 26, 5_000), InUseError)
 
 
 def test_attaching_an_address_does_not_decide_which_of_two_machines_has_their_name() -> None:
@@ -211,7 +199,7 @@ def test_attaching_an_address_does_not_decide_which_of_two_machines_has_their_na
     world.network.mend_all()
     world.run_for(10_000)
 
-    answer(world, "h1", AssociateMachine("m1", floating.at))
+    refusal(world, "h1", AssociateMachine("m1", floating.at), RequestError, "at the same time")
     world.run_for(25_000)
 
     assert {at: world.hosts["h1"].disk.durable.register[at].lease.mac for at in macs} == macs
@@ -295,9 +283,9 @@ def test_an_allocated_address_that_is_claimed_for_a_device_outlives_its_host() -
     leased(answer(world, "h3", ClaimAddress("laser1", lease.at, 28, 5_000)))
     world.crash("h3")
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 10_000, off=True))
 
-    assert isinstance(answer(world, "h1", ClaimAddress("laser2", lease.at, 28, 5_000)), InUseError)
+    refusal(world, "h1", ClaimAddress("laser2", lease.at, 28, 5_000), InUseError)
 
 
 def test_a_host_that_is_cut_off_does_not_tell_a_device_its_former_address_together_with_another() -> None:
@@ -305,7 +293,8 @@ def test_a_host_that_is_cut_off_does_not_tell_a_device_its_former_address_togeth
     answer(world, "h3", Apply(Plan(pool={"printers": Pool(str(printers), managed=False)})))
     lease = leased(answer(world, "h3", ClaimAddress("laser1", ip("10.0.0.200"), 26, 5_000)))
     former = world.hosts["h3"].settings.peer
-    lose_disk(world, "h3")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h3", down_ms=3_000, run_ms=15_000)
     remove(world, "h1", former)
     both = AllocateAll((Allocate("laser1", printers, 5_000), Allocate("laser1", None, 5_000)), 5_000)
     answer(world, "h3", Release("laser1", answer(world, "h3", both).leased[1].lease.at))
@@ -314,7 +303,7 @@ def test_a_host_that_is_cut_off_does_not_tell_a_device_its_former_address_togeth
     answer(world, "h1", Release("laser1", lease.at))
     leased(answer(world, "h1", ClaimAddress("laser2", lease.at, 26, 5_000)))
 
-    assert isinstance(answer(world, "h3", both), NotReadyError)
+    refusal(world, "h3", both, NotReadyError)
 
 
 def test_a_host_that_is_alone_answers_the_claim_of_an_allocated_address_for_a_device() -> None:
@@ -331,11 +320,11 @@ def test_a_floating_address_is_not_released_while_it_is_being_attached() -> None
     assert answer(world, "h1", PutMachine("m1", MAC)) is None
     world.run_for(3_000)
 
-    world.ask("h1", Release("user:ann"))
-    attached = answer(world, "h1", AssociateMachine("m1", floating.at))
+    submit(world, "h1", Release("user:ann"), may_fail=NotReadyError)
+    answer(world, "h1", AssociateMachine("m1", floating.at))
     world.run_for(35_000)
 
-    assert attached is not None or str(floating.address) not in allocate_all(world, "h1")
+    assert str(floating.address) not in allocate_all(world, "h1")
 
 
 def test_a_block_is_restored_although_a_claim_in_it_lies_in_a_pool_that_is_not_managed() -> None:
@@ -344,11 +333,12 @@ def test_a_block_is_restored_although_a_claim_in_it_lies_in_a_pool_that_is_not_m
     block = leased(answer(world, "h2", AllocateBlock("net", 29, None, 5_000)))
     leased(answer(world, "h2", ClaimAddress("inside", block.at + 3, 29, 5_000)))
     for pools in {"net": Pool(str(block.subnet), managed=False)}, {}:
-        assert isinstance(answer(world, "h1", Apply(Plan(pool=pools))), dict)
+        answer(world, "h1", Apply(Plan(pool=pools)))
         world.run_for(5_000)
     former = world.hosts["h2"].settings.peer
 
-    lose_disk(world, "h2")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=15_000)
     remove(world, "h1", former)
     world.run_for(60_000)
 
@@ -361,7 +351,7 @@ def test_a_claim_that_became_a_device_is_in_no_conflict_with_its_own_old_replica
     claimed = leased(answer(world, "h2", ClaimAddress("laser", address, 26, 20_000)))
     world.run_for(5_000)
     world.network.unsaid = frozenset({CopyLeases})
-    assert isinstance(answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)}))), dict)
+    answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.192/26", managed=False)})))
     world.run_for(10_000)
     assert address in world.hosts["h1"].disk.durable.register
     world.crash("h2")

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, cut_off, lease_for
+from support.holders import lease_for
+from support.verbs import answer, cut_off, refusal
 from support.worlds import SOON_MS
 
 from ringipam.api.cluster import Apply
@@ -52,7 +53,6 @@ def test_a_newcomer_that_knows_no_dhcp_server_yet_releases_no_address_that_one_o
     world.cut("h5", "h2")
     world.run_for(15_000)
 
-    released = answer(world, "h5", Release(lease.id))
+    refusal(world, "h5", Release(lease.id), NotReadyError)
 
     assert servers.offers["h2"] == {lease.at: MAC}
-    assert isinstance(released, NotReadyError)

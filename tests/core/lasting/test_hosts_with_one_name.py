@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from support.holders import answer, lease_for, leased
+from support.holders import lease_for, leased
 from support.solo import ip
+from support.verbs import answer, refusal
 
 from ringipam.api.cluster import Apply
 from ringipam.api.host import CheckGateway, LookAround
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.unleased.address_reports import OWN
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, NotFoundError
 from ringipam.model.lease import STATIC, VIA, gateway_id
 from ringipam.model.plan import Plan, Pool
 from sim.world.cluster import World
@@ -40,9 +41,9 @@ def test_a_container_does_not_get_the_address_of_a_device_of_a_host_with_the_sam
 def test_a_release_does_not_end_the_device_of_a_host_with_the_same_name() -> None:
     world = namesakes()
 
-    answer(world, "h3", Release("db"))
+    refusal(world, "h3", Release("db"), NotFoundError, "another host called h2")
 
-    assert not isinstance(answer(world, "h1", ClaimAddress("other", DEVICE.address, 24, 5_000)), Leased)
+    refusal(world, "h1", ClaimAddress("other", DEVICE.address, 24, 5_000), InUseError)
 
 
 def test_a_host_does_not_take_the_gateway_that_a_host_with_the_same_name_has_chosen() -> None:
@@ -50,8 +51,8 @@ def test_a_host_does_not_take_the_gateway_that_a_host_with_the_same_name_has_cho
     verb = Allocate(gateway_id(world.address_range), None, 5_000, STATIC, {VIA: "cni"})
     gateway = leased(answer(world, "h2", verb))
 
-    assert isinstance(answer(world, "h3", CheckGateway(gateway.at)), InUseError)
-    assert not isinstance(answer(world, "h2", CheckGateway(gateway.at)), InUseError)
+    refusal(world, "h3", CheckGateway(gateway.at), InUseError)
+    answer(world, "h2", CheckGateway(gateway.at))
 
 
 def test_a_host_cannot_claim_the_own_address_of_a_host_with_the_same_name() -> None:
@@ -59,7 +60,7 @@ def test_a_host_cannot_claim_the_own_address_of_a_host_with_the_same_name() -> N
     answer(world, "h2", LookAround((), (), {claim.address: OWN}, {}))
     world.run_for(7_000)
 
-    assert isinstance(answer(world, "h3", claim), InUseError)
+    refusal(world, "h3", claim, InUseError)
     assert leased(answer(world, "h2", claim))
 
 
@@ -75,4 +76,4 @@ def test_two_hosts_with_one_name_do_not_share_a_device() -> None:
     lease_for(world, "h2", claim)
     world.run_for(3_000)
 
-    assert isinstance(answer(world, "h3", claim), InUseError)
+    refusal(world, "h3", claim, InUseError)

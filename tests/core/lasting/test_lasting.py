@@ -10,11 +10,12 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 from support.holders import in_doubt
 from support.solo import ip, keeping_copies
-from support.worlds import answer, lease_of, world_of
+from support.verbs import answer, answer_or_refusal, lose_disk, refusal, restart, warnings
+from support.worlds import lease_of, world_of
 
 from ringipam.api.cluster import Leave, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
-from ringipam.api.views import ShowConflicts, ShowStatus, Why
+from ringipam.api.views import ShowConflicts, Why
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.lasting.register import Register
@@ -30,7 +31,6 @@ from ringipam.errors import (
     RequestTimeoutError,
 )
 from ringipam.model.address import IPV4, Address
-from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
 from sim.world.cluster import World
 
@@ -62,7 +62,7 @@ def test_a_user_keeps_the_address_when_its_host_is_lost_and_removed() -> None:
 
     assert isinstance(removed, dict), removed
     assert address_of(world, "h3") == lease
-    assert isinstance(answer(world, "h4", ClaimAddress("other", lease.at, 24, 5_000)), InUseError)
+    refusal(world, "h4", ClaimAddress("other", lease.at, 24, 5_000), InUseError)
 
 
 def test_a_user_keeps_the_address_when_its_host_leaves() -> None:
@@ -85,7 +85,7 @@ def test_the_end_of_a_lease_is_known_everywhere_before_the_answer() -> None:
     known = [host.peer.register.changes[lease.at].held for host in world.hosts.values()]
     assert known.count(False) >= 3
     world.run_for(100)
-    assert isinstance(answer(world, "h3", Release(BOB)), NotFoundError)
+    refusal(world, "h3", Release(BOB), NotFoundError)
     assert answer(world, "h1", Leases(BOB)) == LeaseList(())
 
 
@@ -131,19 +131,15 @@ def test_nothing_is_promised_while_no_other_host_can_store_it(hosts: int) -> Non
         world.crash(f"h{number}")
     world.run_for(12_000)
 
-    refused = answer(world, "h1", Allocate(BOB, None, 3_000))
+    refused = refusal(world, "h1", Allocate(BOB, None, 3_000), NotReadyError)
 
-    assert isinstance(refused, NotReadyError)
     assert "h2" in refused.message
     assert "cannot be reached" in refused.message
     assert not world.hosts["h1"].disk.durable.register
 
 
 def test_a_host_without_copies_gives_no_lasting_leases() -> None:
-    refused = answer(world_of(copies=0), "h1", Allocate(BOB, None, 3_000))
-
-    assert isinstance(refused, RequestError)
-    assert "--copies 0" in refused.message
+    refusal(world_of(copies=0), "h1", Allocate(BOB, None, 3_000), RequestError, "--copies 0")
 
 
 # ── the histories that end badly without a rule (docs/safety.md, S29) ─────────────────────────────
@@ -158,7 +154,7 @@ def removed(world: World, host: str, *targets: str, force: bool = False) -> None
 def fill(world: World, host: str, holder: str = "filler") -> set[Address]:
     """Allocate on this host until no address is left anywhere."""
     found: set[Address] = set()
-    while isinstance(got := answer(world, host, Allocate(f"{holder}{len(found)}", None, 5_000)), Leased):
+    while isinstance(got := answer_or_refusal(world, host, Allocate(f"{holder}{len(found)}", None, 5_000)), Leased):
         found.add(got.lease.address)
     assert isinstance(got, NoSpaceError | RequestTimeoutError), got
     return found
@@ -180,7 +176,7 @@ def test_a_lease_survives_the_removal_of_its_host_together_with_one_that_has_a_c
 def test_a_lease_survives_a_leave_and_then_the_removal_of_the_heir() -> None:
     world = world_of(hosts=4, address_range="10.0.0.0/27")
     lease = address_of(world, "h1")
-    assert isinstance(answer(world, "h1", Leave(20_000, drop_leases=True)), dict)
+    answer(world, "h1", Leave(20_000, drop_leases=True))
     heir = world.owner_of(str(lease.address))
 
     world.crash(heir)
@@ -235,9 +231,7 @@ def test_an_old_disk_does_not_bring_back_a_lease_that_was_given_back() -> None:
     world.went_back(world.hosts["h1"], earlier, "its disk was put back")
     world.restart("h1")
     world.run_for(20_000)
-    refused = answer(world, "h1", Allocate("user:ann", None, 5_000))
-    assert isinstance(refused, NotReadyError)
-    assert f"ringipam remove-peer {peer} --off" in refused.message
+    refusal(world, "h1", Allocate("user:ann", None, 5_000), NotReadyError, f"ringipam remove-peer {peer} --off")
     removed(world, "h2", peer)
 
     assert address_of(world, "h1", "user:ann") == ann.lease
@@ -249,9 +243,7 @@ def test_who_takes_a_conflict_over_knows_the_leases_there() -> None:
     lease = address_of(world, "h1")
     old = world.hosts["h2"].disk.durable
     old.leases["L1"] = replace(lease_of("c1", str(lease.address)), lease="L1")
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(20_000)
+    restart(world, "h2", run_ms=20_000)
     assert BOB in str(answer(world, "h2", ShowConflicts()))
 
     answer(world, "h2", Release("c1"))
@@ -285,10 +277,8 @@ def test_an_owner_that_is_cut_off_confirms_nothing() -> None:
         world.cut("h1", other)
     world.run_for(12_000)
 
-    assert isinstance(answer(world, "h1", Allocate(BOB, None, 3_000)), NotReadyError)
-    told = answer(world, "h2", Allocate(BOB, None, 3_000))
-    assert isinstance(told, NotReadyError)
-    assert "h1, which owns the address, cannot be reached" in told.message
+    refusal(world, "h1", Allocate(BOB, None, 3_000), NotReadyError)
+    refusal(world, "h2", Allocate(BOB, None, 3_000), NotReadyError, "h1, which owns the address, cannot be reached")
     world.heal()
     world.run_for(5_000)
     assert address_of(world, "h2") == lease
@@ -315,15 +305,14 @@ def test_a_member_that_agreed_to_a_removal_confirms_nothing_for_the_target(away_
     world.mend("h1", "h3")
     world.run_for(30_000)
 
-    refused = answer(world, "h1", Allocate(BOB, None, 3_000))
+    refusal(world, "h1", Allocate(BOB, None, 3_000), NotReadyError)
 
-    assert isinstance(refused, NotReadyError), refused
     assert world.hosts["h3"].disk.durable.awaited or world.hosts["h3"].disk.durable.pledges
-    assert "h2 may have removed h1" in str(answer(world, "h3", ShowStatus())["warnings"])
+    assert "h2 may have removed h1" in warnings(world, "h3")
     world.heal()
     world.restart("h2")
     world.run_for(15_000)
-    assert "may have removed" not in str(answer(world, "h3", ShowStatus())["warnings"])
+    assert "may have removed" not in warnings(world, "h3")
     assert address_of(world, "h1") == lease
 
 
@@ -371,7 +360,7 @@ def test_a_release_whose_caller_has_gone_does_not_end_a_lease_that_was_confirmed
     world.run_for(10_000)
 
     assert address_of(world, "h4") == lease
-    assert isinstance(answer(world, "h1", ClaimAddress("user:ann", lease.at, 24, 2_000)), InUseError)
+    refusal(world, "h1", ClaimAddress("user:ann", lease.at, 24, 2_000), InUseError)
 
 
 def test_a_host_that_has_just_started_knows_the_leases_that_it_missed() -> None:
@@ -404,9 +393,7 @@ def test_a_host_with_a_lease_at_the_address_of_a_user_does_not_block_removals() 
     lease = address_of(world, "h1")
     old = world.hosts["h2"].disk.durable
     old.leases["L1"] = replace(lease_of("c1", str(lease.address)), lease="L1")
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(5_000)
+    restart(world, "h2", run_ms=5_000)
     world.crash("h1")
     world.run_for(12_000)
 
@@ -445,10 +432,7 @@ def test_a_former_peer_that_did_not_answer_is_not_called_by_the_name_of_its_host
     world = world_of(hosts=3)
     host = world.hosts["h2"]
     former = host.settings.peer
-    world.crash("h2")
-    world.lose_disk(host, parse_init("observer", host.settings.dial))
-    world.restart("h2")
-    world.run_for(20_000)
+    lose_disk(world, "h2", run_ms=20_000)
 
     found = answer(world, "h1", Why(ip("10.0.0.10")))
 

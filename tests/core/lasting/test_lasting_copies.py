@@ -156,7 +156,7 @@ def test_a_host_that_leaves_gives_its_ranges_to_those_that_know_all_lasting_leas
     solo = keeping_copies()
     solo.allocate("user:bob")
     solo.link(A)
-    solo.ask(Leave(60_000))
+    solo.submit(Leave(60_000))
     asked = solo.latest[A, LeaveNotice]
     assert isinstance(asked, LeaveNotice)
 

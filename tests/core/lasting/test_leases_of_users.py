@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from support.holders import answer, leased
+from support.holders import leased
 from support.solo import ip
+from support.verbs import answer, refusal, submit, until
 from support.worlds import world_of
 
 from ringipam.api.cluster import RemovePeers
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
+from ringipam.api.leases import Allocate, ClaimAddress, LeaseList, Leases, Release
 from ringipam.core.wire.gossip import CompareRegister
 from ringipam.core.wire.leases import StoreLasting
+from ringipam.errors import InUseError, NotReadyError
 from sim.world.cluster import World
 
 ADDRESS = ip("10.0.0.9")
@@ -44,7 +46,7 @@ def test_a_user_keeps_an_address_that_a_clone_has_granted_too() -> None:
     world.run_for(40_000)
 
     assert answer(world, "h5", Leases("user:ann")) == LeaseList((lease,))
-    assert not isinstance(answer(world, "h5", ClaimAddress("next", ADDRESS, 24, 5_000)), Leased)
+    refusal(world, "h5", ClaimAddress("next", ADDRESS, 24, 5_000), InUseError)
 
 
 def test_old_news_of_a_released_lease_keep_its_address_only_until_its_end_is_heard() -> None:
@@ -64,7 +66,7 @@ def test_old_news_of_a_released_lease_keep_its_address_only_until_its_end_is_hea
     world.network.unsaid = frozenset()
     world.mend("h5", "h3")
     world.run_for(20_000)
-    assert "user:ann" in str(answer(world, "h5", ClaimAddress("early", ADDRESS, 24, 5_000)))
+    refusal(world, "h5", ClaimAddress("early", ADDRESS, 24, 5_000), InUseError, "user:ann")
 
     world.network.mend_all()
     world.run_for(20_000)
@@ -128,8 +130,8 @@ def test_a_fenced_member_still_objects_to_an_owner_that_may_be_removed() -> None
     pass_on(world, "h1")
     world.network.cut_between(["h1", "h3"], ["h2", "h4"])
     world.run_for(40_000)
-    world.ask("h4", RemovePeers(tuple(world.hosts[host].settings.peer for host in ("h1", "h3")), 30_000, off=True))
-    world.run_until(lambda: bool(world.hosts["h2"].disk.durable.pledges), 10_000)
+    submit(world, "h4", RemovePeers(tuple(world.hosts[host].settings.peer for host in ("h1", "h3")), 30_000, off=True))
+    until(world, lambda: bool(world.hosts["h2"].disk.durable.pledges), 10_000)
     world.network.slow("h4", "h2", 10**6)
     world.run_for(45_000)
     leased(answer(world, "h4", ClaimAddress("container", ADDRESS, 24, 5_000)))
@@ -144,10 +146,10 @@ def test_a_fenced_member_still_objects_to_an_owner_that_may_be_removed() -> None
     world.crash("h2" if clone.fenced else "clone")
     world.run_for(30_000)
 
-    assert "whether h1 was removed" in str(answer(world, "h1", ClaimAddress("user:ann", ADDRESS, 24, 5_000)))
+    refusal(world, "h1", ClaimAddress("user:ann", ADDRESS, 24, 5_000), NotReadyError, "whether h1 was removed")
 
 
 def test_the_copy_on_a_fenced_member_is_never_enough() -> None:
     world = with_a_fenced_host(2)
 
-    assert "h2 is fenced" in str(answer(world, "h1", Allocate("user:ann", None, 5_000)))
+    refusal(world, "h1", Allocate("user:ann", None, 5_000), NotReadyError, "h2 is fenced")

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
 from support.interruptions import removed_unannounced, small_world
+from support.verbs import answer, refusal
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.wire.gossip import CompareRegister
+from ringipam.errors import NotReadyError, RequestTimeoutError
 from sim.world.cluster import World
 
 
 def remove(world: World, *hosts: str, on: str = "h2", force: bool = False) -> None:
     peers = tuple(world.hosts[host].settings.peer for host in hosts)
-    assert isinstance(answer(world, on, RemovePeers(peers, 20_000, off=True, force=force)), dict)
+    answer(world, on, RemovePeers(peers, 20_000, off=True, force=force))
 
 
 def users(world: World, host: str) -> dict[str, int]:
@@ -39,7 +41,8 @@ def forced_removal() -> tuple[World, int]:
     world.crash("h3")
     world.crash("h2")
     world.run_for(20_000)
-    answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 5_000, off=True))  # it raises the epoch
+    removal = RemovePeers((world.hosts["h3"].settings.peer,), 5_000, off=True)
+    refusal(world, "h1", removal, RequestTimeoutError)  # it raises the epoch
     remove(world, "h3", on="h1", force=True)
     world.crash("h1")
     world.restart("h2")
@@ -113,8 +116,8 @@ def test_a_user_who_asks_again_is_told_how_to_get_an_answer() -> None:
     world.restart("h1")
     world.run_for(20_000)
 
-    refusal = answer(world, "h2", Allocate("user:ann", None, 5_000))
-    assert f"remove-peer {world.hosts['h1'].settings.peer} --off" in str(refusal)
+    error = refusal(world, "h2", Allocate("user:ann", None, 5_000), NotReadyError)
+    assert f"remove-peer {world.hosts['h1'].settings.peer} --off" in str(error)
     world.crash("h1")
     world.run_for(15_000)
     remove(world, "h1")

@@ -5,15 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.holders import allocate_all, answer, in_doubt, leased
+from support.holders import allocate_all, in_doubt, leased
 from support.keepers import granted_while_cut_off, issued_while_cut_off, part
 from support.solo import ip
 from support.two_rings import FAR, GIVEN_UP, STAYS, give_up, two_rings
+from support.verbs import answer, answer_or_refusal, refusal, restart, until
 
 from ringipam.api.cluster import Apply, Connect, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.core.members.shared import KEPT
-from ringipam.errors import NotReadyError
+from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.model.plan import Plan, Pool
 from sim.world.cluster import World
 
@@ -42,7 +43,7 @@ def test_hosts_that_know_a_user_keep_it_if_the_host_that_came_first_is_dead() ->
     give_up(world, ["h5"])
     world.crash("h5")
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h5"].settings.peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h5"].settings.peer,), 10_000, off=True))
 
     give_up(world, ["h4", "h6"])
     answer(world, "h1", Release("container"))
@@ -138,9 +139,8 @@ def test_s36_a_user_keeps_the_address_if_the_first_host_returns_with_an_old_disk
     world.went_back(first, earlier, "restored")
     world.restart("h5")
     if restarts_again:
-        assert world.run_until(lambda: any(name.startswith(KEPT) for name in first.disk.durable.documents), 10_000)
-        world.crash("h5")
-        world.restart("h5")
+        until(world, lambda: any(name.startswith(KEPT) for name in first.disk.durable.documents), 10_000)
+        restart(world, "h5")
     world.run_for(30_000)
 
     world.restart("h3")
@@ -153,7 +153,7 @@ def resolve_where_listed(world: World) -> None:
     world.run_for(60_000)
     for name, host in world.hosts.items():
         if host.up and "10.0.0.22" in in_doubt(world, name):
-            assert isinstance(answer(world, name, Resolve(FAR[2], FAR[2] + 1)), dict)
+            answer(world, name, Resolve(FAR[2], FAR[2] + 1))
     world.run_for(60_000)
 
 
@@ -172,7 +172,7 @@ def test_a_user_that_several_hosts_have_kept_has_the_address_again_once_one_of_t
     world.restart("h3")
     world.run_for(wait_ms)
 
-    assert isinstance(answer(world, taker, Resolve(FAR[2], FAR[2] + 1, take=True)), dict)
+    answer(world, taker, Resolve(FAR[2], FAR[2] + 1, take=True))
     resolve_where_listed(world)
     if not first_is_back:
         assert not [name for name, host in world.hosts.items() if host.up and "10.0.0.22" in in_doubt(world, name)]
@@ -197,8 +197,7 @@ def test_a_user_is_in_no_conflict_with_itself_if_all_hosts_come_while_the_owner_
 def test_a_user_that_was_released_before_its_owner_knew_of_it_is_not_brought_again() -> None:
     world = first_host_keeps_bob_while_the_owner_is_off()
     assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
-    world.crash("h5")
-    world.restart("h5")
+    restart(world, "h5")
     world.restart("h3")
     world.run_for(12_000)
 
@@ -235,7 +234,7 @@ def test_s34_take_drops_no_user_to_whom_the_owner_has_given_the_address_while_it
     world.network.mend_all()
     for _ in range(100):
         world.run_for(100)
-        said = answer(world, "h4", Resolve(FAR[2], FAR[2] + 1, take=True))
+        said = answer_or_refusal(world, "h4", Resolve(FAR[2], FAR[2] + 1, take=True))
         if not isinstance(said, NotReadyError):
             break
     world.run_for(60_000)
@@ -258,8 +257,7 @@ def test_s34_take_does_not_rely_on_a_former_owner_that_has_granted_the_address_w
     part(world, "h2", "h7")
     for _ in range(1_000):
         world.run_for(10)
-        said = answer(world, "h4", Resolve(address, address + 1, take=True))
-        assert isinstance(said, NotReadyError)
+        said = refusal(world, "h4", Resolve(address, address + 1, take=True), NotReadyError)
 
     assert "h2 owns the address" in str(said)
 
@@ -285,7 +283,7 @@ def test_s34_take_does_not_rely_on_what_an_owner_has_confirmed_before_it_got_the
     world.run_for(30_000)
     leased(answer(world, "h3", ClaimAddress("user:eve", address, 27, 5_000)))
 
-    assert isinstance(answer(world, "h4", Resolve(address, address + 1, take=True)), NotReadyError)
+    refusal(world, "h4", Resolve(address, address + 1, take=True), NotReadyError)
 
 
 @pytest.mark.parametrize("seed", [11, 15])
@@ -300,7 +298,7 @@ def test_s12_an_owner_that_got_an_address_back_is_told_again_before_its_data_is_
 
     world.restart("h3")
 
-    assert not isinstance(answer(world, "h3", ClaimAddress("web", address, 27, 10_000)), Leased)
+    refusal(world, "h3", ClaimAddress("web", address, 27, 10_000), InUseError)
     leased(answer(world, "h3", Allocate("db", None, 10_000)))
 
 
@@ -317,7 +315,7 @@ def test_s12_a_member_that_has_not_heard_of_a_grant_does_not_confirm_the_new_own
     for name in "h2", "h3", "h7":
         world.restart(name)
 
-    assert not isinstance(answer(world, "h3", ClaimAddress("web", address, 27, 10_000)), Leased)
+    refusal(world, "h3", ClaimAddress("web", address, 27, 10_000), InUseError)
     leased(answer(world, "h3", Allocate("db", None, 10_000)))
 
 
@@ -328,12 +326,12 @@ def test_s12_a_member_that_has_rejoined_and_knows_no_ring_yet_does_not_confirm_t
     world.run_for(5_000)
     part(world, "h1")
     world.run_for(20_000)
-    assert isinstance(answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 20_000, off=True)), dict)
+    answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 20_000, off=True))
     world.run_for(90_000)
     world.crash("h2")
     world.network.mend_all()
     world.run_for(20_000)
-    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    answer(world, "h1", Rejoin())
     part(world, "h1")
     world.run_for(10_000)
     world.crash("h1")
@@ -344,7 +342,7 @@ def test_s12_a_member_that_has_rejoined_and_knows_no_ring_yet_does_not_confirm_t
 
     world.restart("h1")
 
-    assert not isinstance(answer(world, "h2", ClaimAddress("db", web.at, 24, 20_000)), Leased)
+    refusal(world, "h2", ClaimAddress("db", web.at, 24, 20_000), InUseError)
     leased(answer(world, "h2", Allocate("db", None, 10_000)))
 
 
@@ -375,5 +373,5 @@ def test_the_release_of_a_container_ends_no_kept_device_of_another_host_with_its
     give_up(world)
 
     assert [one.at for one in answer(world, "h4", Release("dns")).leases] == [container.at]
-    assert "name its address" in str(answer(world, "h4", Release("dns")))
+    refusal(world, "h4", Release("dns"), NotFoundError, "name its address")
     assert [one.at for one in answer(world, "h4", Release("dns", device.at)).leases] == [device.at]

@@ -5,16 +5,17 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.holders import allocate_all, answer, apply, confirm_renamed, in_doubt, lease_for, leased
+from support.holders import allocate_all, apply, confirm_renamed, in_doubt, lease_for, leased
 from support.solo import ip
 from support.two_rings import ANN, EXTRA, FAR, GIVEN_UP, MAC, OTHER, STAYS, give_up, two_rings, user_outside
+from support.verbs import answer, lose_disk, refusal, submit, until
 from support.worlds import leases_on
 
 from ringipam.api.cluster import AddRange, Apply, Connect, Leave, Prime, Rejoin, RemovePeers, Resolve, ShowPlan
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowStatus
-from ringipam.errors import RequestError
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine, ShowMachines
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.config import parse_init
@@ -83,10 +84,9 @@ def test_a_host_that_has_changed_to_the_other_ring_does_not_change_back_when_rej
     give_up(world, ("h4",))
     cluster = world.hosts["h1"].disk.durable.meta["cluster"]
 
-    repeated = answer(world, "h4", Rejoin())
+    refusal(world, "h4", Rejoin(), RequestError)
     world.run_for(10_000)
 
-    assert isinstance(repeated, RequestError), repeated
     assert world.hosts["h4"].disk.durable.meta["cluster"] == cluster
 
 
@@ -144,14 +144,10 @@ def test_users_keep_their_addresses_though_only_one_other_host_can_be_reached() 
         checked=False,
         dial=lambda name: [] if name == "h1" else ["h1"],
     )
-    host = world.hosts["h1"]
     assert isinstance(answer(world, "h1", Allocate("first", None, 20_000)), Leased)
     world.run_for(8_000)
     world.cut("h1", "h2")
-    world.crash("h1")
-    world.lose_disk(host, parse_init("alone", ()))
-    world.restart("h1")
-    world.run_for(8_000)
+    lose_disk(world, "h1", parse_init("alone", ()), run_ms=8_000)
     users = [leased(answer(world, "h1", ClaimAddress(f"user:{at}", at, 27, 9_000))) for at in FAR]
     world.network.mend_all()
 
@@ -166,16 +162,14 @@ def test_users_keep_their_addresses_though_only_one_other_host_can_be_reached() 
 def test_a_host_does_not_leave_with_the_last_record_of_a_user(drop_leases: bool) -> None:
     """The ring that stays does not manage the address, so it cannot store the lease."""
     world, _ = two_rings()
-    assert isinstance(answer(world, "h4", AddRange(parse_cidr("10.9.0.0/28"), 10_000)), dict)
+    answer(world, "h4", AddRange(parse_cidr("10.9.0.0/28"), 10_000))
     leased(answer(world, "h4", Allocate("user:bob", parse_cidr("10.9.0.0/28"), 10_000)))
     world.run_for(5_000)
     give_up(world, ["h5"])
 
-    refused = answer(world, "h5", Leave(10_000, drop_leases))
+    refusal(world, "h5", Leave(10_000, drop_leases), RequestError, "user:bob has 10.9.0.1 from another ring")
 
-    assert isinstance(refused, RequestError)
-    assert "user:bob has 10.9.0.1 from another ring" in refused.message
-    assert isinstance(answer(world, "h5", Leave(10_000, drop_leases=True)), dict)
+    answer(world, "h5", Leave(10_000, drop_leases=True))
 
 
 def test_the_address_of_a_brought_user_is_not_issued_when_its_other_holder_ends() -> None:
@@ -207,14 +201,14 @@ def test_a_host_that_changes_its_ring_twice_still_knows_the_users_of_the_first()
     for host, to in (("h4", "h3"), ("h4", "h1"), ("h3", "h1")):
         answer(world, host, Connect(f"{to}:6783"))
         world.run_for(3_000)
-        assert isinstance(answer(world, host, Rejoin()), dict)
+        answer(world, host, Rejoin())
         world.run_for(10_000)
     assert len({one.disk.durable.meta["cluster"] for one in world.hosts.values()}) == 1
 
-    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
+    answer(world, "h1", AddRange(EXTRA, 10_000))
     world.run_for(30_000)
 
-    assert not isinstance(answer(world, "h1", ClaimAddress("c", ip("10.9.0.1"), 28, 10_000, is_new=True)), Leased)
+    refusal(world, "h1", ClaimAddress("c", ip("10.9.0.1"), 28, 10_000, is_new=True), InUseError)
 
 
 def test_a_release_does_not_say_that_a_brought_user_outside_the_ranges_has_no_address() -> None:
@@ -223,9 +217,9 @@ def test_a_release_does_not_say_that_a_brought_user_outside_the_ranges_has_no_ad
     world.run_for(5_000)
     give_up(world)
 
-    assert f"has {bob.address} from another ring: add its range" in str(answer(world, "h5", Release("user:bob")))
+    refusal(world, "h5", Release("user:bob"), NotReadyError, f"has {bob.address} from another ring: add its range")
 
-    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
+    answer(world, "h1", AddRange(EXTRA, 10_000))
     world.run_for(10_000)
     assert not any("range add" in str(answer(world, host, ShowStatus())) for host in GIVEN_UP)
     assert isinstance(answer(world, "h5", Release("user:bob")), LeaseList)
@@ -238,7 +232,7 @@ def test_the_range_that_status_asks_for_gives_nobody_the_address_of_a_brought_us
     give_up(world, ["h5", "h6"])
     assert "ringipam range add" in str(answer(world, "h5", ShowStatus()))
 
-    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
+    answer(world, "h1", AddRange(EXTRA, 10_000))
     container = leased(answer(world, "h1", Allocate("container", EXTRA, 10_000)))
 
     assert container.address != bob.address
@@ -256,10 +250,14 @@ def test_a_host_gives_up_its_ring_only_if_the_other_one_accepts_its_iprange(dry_
     answer(world, "h2", Connect("h1:6783"))
     world.run_for(3_000)
 
-    refused = answer(world, "h2", Rejoin(dry_run=dry_run))
+    refusal(
+        world,
+        "h2",
+        Rejoin(dry_run=dry_run),
+        RequestError,
+        "manages 10.0.0.0/27: restart this host without --iprange 10.9.0.0/28",
+    )
 
-    assert isinstance(refused, RequestError)
-    assert "manages 10.0.0.0/27: restart this host without --iprange 10.9.0.0/28" in refused.message
     assert other.disk.durable.meta["cluster"] == ring
 
     world.crash("h2")
@@ -267,7 +265,7 @@ def test_a_host_gives_up_its_ring_only_if_the_other_one_accepts_its_iprange(dry_
     world.restart("h2")
     world.run_for(3_000)
     give_up(world, ["h2"])
-    assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.9.0.0/28"), 10_000)), dict)
+    answer(world, "h1", AddRange(parse_cidr("10.9.0.0/28"), 10_000))
     assert leased(answer(world, "h1", Allocate("new", lease.block, 10_000))).address != lease.address
 
 
@@ -289,32 +287,30 @@ def test_a_user_in_conflict_is_not_dropped_with_the_containers_of_a_host() -> No
     give_up(world, ["h5"])
     world.network.cut_between(["h5"], STAYS)
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h5"].settings.peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h5"].settings.peer,), 10_000, off=True))
     world.network.mend_all()
     world.run_for(12_000)
 
-    assert isinstance(answer(world, "h5", Rejoin(drop_leases=True)), dict)
+    answer(world, "h5", Rejoin(drop_leases=True))
     world.run_for(1_000)
 
     assert ANN in str(answer(world, "h5", Leases(ANN)))
-    assert isinstance(answer(world, "h5", Leave(5_000, drop_leases=True)), RequestError)
+    refusal(world, "h5", Leave(5_000, drop_leases=True), RequestError)
 
 
 def test_a_new_machine_does_not_get_the_address_of_a_brought_one_with_its_name() -> None:
     world, _ = two_rings()
     metal = Plan(pool={"metal": Pool("10.0.0.16/29")})
     for host in ("h1", "h4"):
-        assert isinstance(answer(world, host, Apply(metal)), dict)
+        answer(world, host, Apply(metal))
     assert answer(world, "h4", PutMachine("m1", MAC)) is None
     brought = leased(answer(world, "h4", AddressMachine("m1", "metal", 8_000)))
     world.run_for(5_000)
     give_up(world)
     assert answer(world, "h1", ShowMachines())["machines"] == [], "the name looks free"
 
-    answer(world, "h1", PutMachine("m1", OTHER))
-    new = answer(world, "h1", AddressMachine("m1", "metal", 8_000))
-
-    assert not isinstance(new, Leased) or new.lease.at != brought.at
+    refusal(world, "h1", PutMachine("m1", OTHER), InUseError, f"a machine m1 has {brought.address}")
+    refusal(world, "h1", AddressMachine("m1", "metal", 8_000), NotFoundError)
 
 
 def test_the_range_that_status_asks_for_gives_no_claim_the_address_of_a_brought_user() -> None:
@@ -323,9 +319,9 @@ def test_the_range_that_status_asks_for_gives_no_claim_the_address_of_a_brought_
     world.run_for(5_000)
     give_up(world, ["h5"])
 
-    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
+    answer(world, "h1", AddRange(EXTRA, 10_000))
 
-    assert not isinstance(answer(world, "h1", ClaimAddress("c", bob.at, 28, 10_000, is_new=True)), Leased)
+    refusal(world, "h1", ClaimAddress("c", bob.at, 28, 10_000, is_new=True), InUseError)
 
 
 def second_ring(before: Verb, address: str) -> World:
@@ -344,18 +340,15 @@ def second_ring(before: Verb, address: str) -> World:
     world.run_for(8_000)
     former = world.hosts["h1"].settings.peer
     world.network.cut_between(["h1"], ["h2", "h3"])
-    world.crash("h1")
-    world.lose_disk(world.hosts["h1"], parse_init("alone", ()))
-    world.restart("h1")
-    world.run_for(8_000)
+    lose_disk(world, "h1", parse_init("alone", ()), run_ms=8_000)
     leased(answer(world, "h1", ClaimAddress(ANN, ip(address), 26, 9_000)))
     world.network.mend_all()
     answer(world, "h1", Connect("h2:6783"))
     world.run_for(3_000)
-    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    answer(world, "h1", Rejoin())
     world.run_for(30_000)
     assert before.id in leases_on(world, "h1")
-    assert isinstance(answer(world, "h1", RemovePeers((former,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((former,), 10_000, off=True))
     world.run_for(60_000)
     return world
 
@@ -409,7 +402,7 @@ def test_machines_of_two_rings_that_are_given_up_stay_two_although_they_have_one
     for host in "h2", "h3":
         answer(world, host, Connect("h1:6783"))
         world.run_for(3_000)
-        assert isinstance(answer(world, host, Rejoin()), dict)
+        answer(world, host, Rejoin())
         world.run_for(15_000)
     if address != "10.0.0.20":
         confirm_renamed(world)
@@ -448,7 +441,7 @@ def test_a_brought_machine_is_not_taken_for_other_hardware_that_got_its_name_and
 
     assert answer(world, "h3", RemoveMachine("m1")) is None
     for host in "h3", "h4":
-        answer(world, host, Resolve(claim.address, claim.address + 1))
+        answer(world, host, Resolve(claim.address, claim.address + 1), may_fail=RequestError)
     world.run_for(90_000)
 
     assert "10.0.0.25" not in allocate_all(world, *STAYS), "the machine from h4 has it"
@@ -464,9 +457,9 @@ def test_a_brought_machine_does_not_end_with_other_hardware_that_has_just_got_it
     give_up(world, ["h4"])
     assert answer(world, "h3", PutMachine("m1", OTHER)) is None
     world.network.mend_all()
-    assert world.run_until(lambda: "machine/m1" in world.hosts["h4"].disk.durable.documents, 10_000)
+    until(world, lambda: "machine/m1" in world.hosts["h4"].disk.durable.documents, 10_000)
 
-    answer(world, "h4", end)
+    answer(world, "h4", end, may_fail=NotFoundError)  # the release finds nothing of that machine
     world.run_for(35_000)
 
     assert "10.0.0.17" not in allocate_all(world, "h1", "h4")
@@ -478,9 +471,7 @@ def test_a_host_of_the_ring_that_stays_returns_to_it_with_an_empty_disk_although
     world.run_for(3_000)
     for other in ("h2", "h3"):
         world.cut("h1", other)
-    world.crash("h1")
-    world.lose_disk(world.hosts["h1"], parse_init("observer", ()))
-    world.restart("h1")
+    lose_disk(world, "h1")
 
     world.run_for(4_000)
     world.network.mend_all()
@@ -499,7 +490,7 @@ def test_many_users_are_asked_for_without_pauses_and_status_counts_them() -> Non
     answer(world, "h2", Rejoin())
 
     stays = world.hosts["h1"].disk
-    assert world.run_until(lambda: bool(stays.durable.register), 10_000)
+    until(world, lambda: bool(stays.durable.register), 10_000)
     assert "of users, machines or devices from a former ring" in str(answer(world, "h2", ShowStatus()))
     world.run_for(2_000)
 
@@ -514,7 +505,7 @@ def test_two_rings_that_are_given_up_at_once_keep_their_users_in_the_ring_of_a_t
     answer(world, "h1", Connect("h2:6783"))
     world.run_for(3_000)
     for host in ("h1", "h2"):
-        world.ask(host, Rejoin())
+        submit(world, host, Rejoin())
     world.run_for(15_000)
     assert "`ringipam connect` one" in str(answer(world, "h1", ShowStatus()))
 

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import pytest
 from support.former_machines import NET, with_a_machine
-from support.holders import answer, leased
+from support.holders import leased
 from support.removed_machines import OFFERED_MS
 from support.two_rings import give_up
+from support.verbs import answer, restart
 
 from ringipam.api.cluster import AddRange
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import Why
 from ringipam.core.unleased.address_reports import BRIDGE, FOUND, HAD, OFFERED, OWN, TALKS, read_needs, write_needs
+from ringipam.errors import NoSpaceError
 from ringipam.features.machines.requests import RemoveMachine
 from ringipam.model.address import parse_address
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
@@ -27,7 +29,7 @@ def look_around(world: World) -> None:
 
 
 def issued(world: World) -> set[int]:
-    answers = [answer(world, "h1", Allocate(f"c{number}", NET, 3_000)) for number in range(6)]
+    answers = [answer(world, "h1", Allocate(f"c{number}", NET, 3_000), may_fail=NoSpaceError) for number in range(6)]
     return {one.lease.at for one in answers if isinstance(one, Leased)}
 
 
@@ -46,8 +48,7 @@ def test_no_container_gets_it_until_the_machine_has_had_to_ask_again(removed_on:
     assert issued(world) == set(range(NET.start + 1, NET.start + 7)) - {address}
 
     for host in world.hosts:
-        world.crash(host)
-        world.restart(host)
+        restart(world, host)
     look_around(world)
     assert address not in issued(world)
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
 from support.two_rings import two_rings
+from support.verbs import Errors, answer, refusal, restart
 from support.worlds import leases_on
 
 from ringipam.api.cluster import Connect, Leave, Prime, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
-from ringipam.errors import RequestError
+from ringipam.errors import NoSpaceError, NotReadyError, RequestError
 from ringipam.model.config import parse_init
 from sim.world.cluster import World
 
@@ -36,7 +37,7 @@ def rejoin_while_h2_is_cut_off(world: World) -> None:
     answer(world, "h1", Connect("h2:6783"))
     world.run_for(3_000)
     world.cut("h1", "h2")
-    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    answer(world, "h1", Rejoin())
     world.run_for(30_000)
 
 
@@ -46,7 +47,7 @@ def test_a_moving_host_waits_for_the_ring_of_the_latest_connect(repeated: tuple[
     answer(world, "h1", Connect("h3:6783"))
     rejoin_while_h2_is_cut_off(world)
     for verb in repeated:
-        answer(world, "h1", verb)
+        answer(world, "h1", verb, may_fail=RequestError if isinstance(verb, Rejoin) else ())
         world.run_for(40_000)
 
     world.network.mend_all()
@@ -63,8 +64,7 @@ def test_a_later_connect_names_another_ring_if_that_one_is_gone(restarts: bool) 
     world.crash("h3")
     answer(world, "h1", Connect("h3:6783"))
     if restarts:
-        world.crash("h1")
-        world.restart("h1")
+        restart(world, "h1")
     world.restart("h3")
     world.run_for(60_000)
 
@@ -75,10 +75,8 @@ def test_without_connect_a_host_does_not_guess_its_next_ring() -> None:
     world = three_rings("h2", "h3")
     before = ring_of(world, "h1")
 
-    refusal = answer(world, "h1", Rejoin())
+    refusal(world, "h1", Rejoin(), RequestError, "h2 and h3 belong to different rings: run `ringipam connect HOST`")
 
-    assert isinstance(refusal, RequestError)
-    assert "h2 and h3 belong to different rings: run `ringipam connect HOST`" in str(refusal)
     assert ring_of(world, "h1") == before
 
 
@@ -88,14 +86,14 @@ def test_a_host_stays_in_its_ring_while_the_named_host_does_not_answer() -> None
     answer(world, "h1", Connect("h2:6783"))
     world.run_for(3_000)
 
-    assert "no other ring has answered at h2:6783" in str(answer(world, "h1", Rejoin()))
+    refusal(world, "h1", Rejoin(), RequestError, "no other ring has answered at h2:6783")
 
 
-def move(world: World, host: str, to: str) -> object:
+def move(world: World, host: str, to: str, may_fail: Errors = ()) -> object:
     """Follow docs/operations/two-rings.md, and return the answer of `rejoin`."""
     answer(world, host, Connect(f"{to}:6783"))
     world.run_for(3_000)
-    found = answer(world, host, Rejoin())
+    found = answer(world, host, Rejoin(), may_fail=may_fail)
     world.run_for(20_000)
     return found
 
@@ -107,9 +105,9 @@ def test_the_same_steps_move_no_host_out_of_the_ring_that_stays(host: str) -> No
     stays = ring_of(world, "h1")
     move(world, "h2", "h1")
 
-    refusal = move(world, host, "h1")
+    error = move(world, host, "h1", may_fail=RequestError)
 
-    assert "is in the ring of h1:6783 already" in str(refusal)
+    assert "is in the ring of h1:6783 already" in str(error)
     assert ring_of(world, "h1") == ring_of(world, "h2") == stays
 
 
@@ -118,7 +116,7 @@ def test_a_repeated_rejoin_moves_no_host_out_of_the_ring_that_stays() -> None:
     answer(world, "h3", Connect("h2:6783"))
     move(world, "h2", "h1")
 
-    assert "To move it again, run `ringipam connect HOST`" in str(answer(world, "h2", Rejoin()))
+    refusal(world, "h2", Rejoin(), RequestError, "To move it again, run `ringipam connect HOST`")
 
 
 def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> None:
@@ -133,11 +131,11 @@ def test_a_host_that_was_moved_by_mistake_comes_back_with_its_addresses() -> Non
     held.add(leased(answer(world, "h2", Allocate("db", None, 5_000))).at)
 
     move(world, "h2", "h1")
-    assert isinstance(answer(world, "h1", RemovePeers((old_peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((old_peer,), 10_000, off=True))
     world.run_for(40_000)
 
     assert ring_of(world, "h2") == ring_of(world, "h1")
-    answers = [answer(world, "h1", Allocate(f"c{number}", None, 5_000)) for number in range(30)]
+    answers = [answer(world, "h1", Allocate(f"c{number}", None, 5_000), may_fail=NoSpaceError) for number in range(30)]
     issued = {one.lease.at for one in answers if isinstance(one, Leased)}
     assert len(issued | held) == len(issued) + len(held) == 30
 
@@ -151,9 +149,7 @@ def test_a_host_that_comes_a_second_time_keeps_the_conflicting_lease_of_a_user_a
     leased(answer(world, "h1", ClaimAddress("web", ann.at, 27, 10_000)))
     move(world, "h4", "h1")
     world.crash("h3")
-    world.crash("h4")
-    world.restart("h4")
-    world.run_for(15_000)
+    restart(world, "h4", run_ms=15_000)
     move(world, "h4", "h5")
     world.restart("h3")
     if reboots:
@@ -183,8 +179,7 @@ def test_a_host_that_comes_back_gets_what_its_disk_had_lost_unnoticed_before_it_
     world.restart("h2")
     for _ in range(restarts):
         world.run_for(5_000)
-        world.crash("h2")
-        world.restart("h2")
+        restart(world, "h2")
     move(world, "h2", "h3")
     world.network.mend_all()
 
@@ -201,8 +196,7 @@ def test_a_host_that_comes_back_gets_no_ended_lease_although_a_member_was_silent
     world.run_for(8_000)
     world.cut("h1", "h2")
     if restarts:
-        world.crash("h2")
-        world.restart("h2")
+        restart(world, "h2")
     world.run_for(30_000)
     move(world, "h2", "h3")
     world.network.mend_all()
@@ -255,9 +249,9 @@ def test_a_restored_lease_that_had_ended_in_the_wrong_ring_is_in_conflict_with_t
     for host in sorted(("h2", "h3"), reverse=first == "h3"):
         move(world, host, "h1")
 
-    assert not isinstance(answer(world, "h2", Allocate("web", None, 5_000)), Leased)
+    refusal(world, "h2", Allocate("web", None, 5_000), NotReadyError)
     assert in_doubt(world, "h2") == [str(web.address)]
-    assert "first remove that" in str(answer(world, "h3", Resolve(web.at, web.at + 1, take=True)))
+    refusal(world, "h3", Resolve(web.at, web.at + 1, take=True), NotReadyError, "first remove that")
 
 
 def test_a_host_that_has_left_does_not_list_the_users_of_its_ring_as_its_own() -> None:

@@ -82,7 +82,7 @@ class AllocatorMachine(RuleBasedStateMachine):
     @rule(holder=IDS)
     def release_all(self, holder: str) -> None:
         mine = {key: lease for key, lease in self.held.items() if key[0] == holder}
-        answer = self.solo.answer(Release(holder))
+        answer = self.solo.answer_or_refusal(Release(holder))
         if mine:
             assert isinstance(answer, LeaseList)
             assert {lease.lease for lease in answer.leases} == {key[1] for key in mine}

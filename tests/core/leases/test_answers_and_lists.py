@@ -6,7 +6,8 @@ import pytest
 from msgspec import structs
 from msgspec.structs import replace
 from support.solo import Solo
-from support.worlds import allocate, answer, world_of
+from support.verbs import answer, answer_or_refusal
+from support.worlds import allocate, world_of
 
 from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, LeaseList, Leases, Release
@@ -88,11 +89,11 @@ def test_a_claim_at_a_dead_host_proposes_its_removal_unless_this_host_may_be_cut
     claim = ClaimAddress("scanner", printer.at, 24, 2_000)
 
     for verb in (claim, AllocateBlock("rack", 30, enclosing(printer.at + 8, 30), 5_000)):
-        message = answer(world, "h1", verb).message
+        message = answer_or_refusal(world, "h1", verb).message
         assert "Start h2 again. Only if its machine is off for good" in message
         assert f"`ringipam remove-peer {dead} {'--off' if hosts == 3 else '--dry-run'}`" in message
         assert ("cut off" in message, "--off" in message) == (hosts == 2, hosts == 3)
 
-    assert isinstance(answer(world, "h1", RemovePeers((dead,), 20_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((dead,), 20_000, off=True))
     world.run_for(31_000)
     assert isinstance(answer(world, "h1", claim), Leased)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer, answer_or_refusal
 
 from ringipam.api.leases import Allocate, ClaimAddress, LeaseList, Leases, Release
 from ringipam.errors import NotReadyError
@@ -35,7 +36,7 @@ def test_machines_can_use_it_up_to_a_limit() -> None:
     found = []
     for number in range(USED_BY_MAX + 1):
         answer(world, "h1", PutMachine(f"m{number}", f"02:00:5e:10:00:{number:02}"))
-        found.append(answer(world, "h1", AssociateMachine(f"m{number}", lease.at)))
+        found.append(answer_or_refusal(world, "h1", AssociateMachine(f"m{number}", lease.at)))
     world.run_for(5_000)
 
     [known] = answer(world, "h3", Leases("user:ann")).leases

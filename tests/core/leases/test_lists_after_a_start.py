@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, cut_off, leased
+from support.holders import leased
 from support.solo import ip
+from support.verbs import answer, cut_off, refusal
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import ClaimAddress, Leases, Release
 from ringipam.core.leases.listing import AGAIN_MS, SILENT_MS
+from ringipam.errors import NotFoundError
 from ringipam.model.plan import Plan, Pool
 from sim.world.cluster import World
 
@@ -43,9 +45,9 @@ def test_a_host_that_is_cut_off_says_what_it_knows() -> None:
     world = passed_on_while_off()
     cut_off(world, "h2")
 
-    assert answer(world, "h2", Leases("first"), 100) is not None
-    assert answer(world, "h2", Leases("user:old"), SILENT_MS + 2 * AGAIN_MS).leases
+    assert answer(world, "h2", Leases("first"), limit_ms=100) is not None
+    assert answer(world, "h2", Leases("user:old"), limit_ms=SILENT_MS + 2 * AGAIN_MS).leases
 
 
 def test_a_wrong_pool_is_still_refused() -> None:
-    assert "no pool" in answer(passed_on_while_off(), "h2", Leases(cluster=True, pool="none")).message
+    refusal(passed_on_while_off(), "h2", Leases(cluster=True, pool="none"), NotFoundError, "no pool")

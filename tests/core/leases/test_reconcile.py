@@ -82,7 +82,7 @@ def test_a_lease_that_was_asked_for_again_is_as_young_as_that_request() -> None:
     assert reconciled(solo) == ["web"]
 
 
-def restart(solo: Solo, boot_id: str) -> None:
+def start_in_boot(solo: Solo, boot_id: str) -> None:
     solo.settings = replace(solo.settings, boot_id=boot_id)
     solo.restart()
 
@@ -90,12 +90,12 @@ def restart(solo: Solo, boot_id: str) -> None:
 @pytest.mark.parametrize("boots", [("a", "a"), ("", "a"), ("a", ""), ("a", "b", "b")], ids="-".join)
 def test_a_lease_that_was_asked_for_again_before_a_restart_stays(boots: tuple[str, ...]) -> None:
     solo = Solo()
-    restart(solo, boots[0])
+    start_in_boot(solo, boots[0])
     solo.allocate("web")
     solo.wait(61_000)
     for boot in boots[1:]:
         solo.allocate("web")  # for a new container, which the list lacks
-        restart(solo, boot)
+        start_in_boot(solo, boot)
 
     solo.wait(59_000)
     assert reconciled(solo) == []
@@ -115,10 +115,10 @@ def test_a_new_lease_stays_if_the_clock_is_set_forward_between_two_processes() -
 
 def test_after_a_reboot_the_old_leases_end_at_once() -> None:
     solo = Solo()
-    restart(solo, "first")
+    start_in_boot(solo, "first")
     solo.allocate("gone")
     solo.wait(61_000)
-    restart(solo, "second")
+    start_in_boot(solo, "second")
 
     assert reconciled(solo) == ["gone"]
 

@@ -7,7 +7,6 @@ from support.peers import C
 from support.solo import Solo
 
 from ringipam.api.cluster import Connect, Forget, Prime
-from ringipam.api.views import ShowStatus
 from ringipam.core.events import DialFailed, Received
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.links import Envelope
@@ -16,17 +15,11 @@ from ringipam.core.wire.members import Ack, Health, Introduce, Member, Ping
 B = "b.00000000bbbb"
 
 
-def warnings(solo: Solo) -> list[str]:
-    status = solo.answer(ShowStatus())
-    assert isinstance(status, dict)
-    return status["warnings"]
-
-
 def test_s5_forgetting_the_listed_peers_does_not_make_a_ring_of_one() -> None:
     solo = Solo(init=None, dial=("b:1", "c:1"))
-    solo.ask(Forget("b:1"))
-    solo.ask(Forget("c:1"))
-    solo.ask(Prime(20_000))
+    solo.submit(Forget("b:1"))
+    solo.submit(Forget("c:1"))
+    solo.submit(Prime(20_000))
 
     solo.wait(10_000)
 
@@ -51,11 +44,11 @@ def test_probes_go_on_however_many_members_are_dead() -> None:
 def test_a_host_that_came_by_itself_is_not_warned_of_as_unreachable() -> None:
     solo = Solo(dial=(f"{B}:6783",))
     solo.step(DialFailed(f"{B}:6783", "no route to host"))
-    assert warnings(solo) == [f"cannot reach {B}:6783: no route to host"]
+    assert solo.warnings() == f"cannot reach {B}:6783: no route to host"
 
     solo.link(B)
 
-    assert warnings(solo) == []
+    assert solo.warnings() == ""
 
 
 @pytest.mark.parametrize("has_connected", [False, True])
@@ -67,8 +60,8 @@ def test_a_silent_member_keeps_its_own_warning_only_if_its_machine_answers(has_c
 
     solo.step(DialFailed("c:6783", "the reason", has_connected=has_connected))
 
-    assert any("for more than a minute" in text for text in warnings(solo))
-    assert ("cannot reach c:6783: the reason" in warnings(solo)) == has_connected
+    assert "for more than a minute" in solo.warnings()
+    assert ("cannot reach c:6783: the reason" in solo.warnings().splitlines()) == has_connected
 
 
 def test_many_dead_members_do_not_keep_a_live_one_from_being_dialled() -> None:

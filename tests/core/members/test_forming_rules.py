@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 from support.peers import B, C
 from support.solo import ME, Solo, ip
+from support.verbs import lose_disk, restart, submit
 
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import Allocate, Leased
@@ -47,7 +48,7 @@ def test_s5_an_acceptors_promise_and_vote_are_durable_before_they_are_sent() -> 
 def test_s5_a_value_that_may_have_been_chosen_is_proposed_again() -> None:
     solo = Solo(init="consensus=3")
     solo.link(B)
-    solo.ask(Prime(5_000))
+    solo.submit(Prime(5_000))
     solo.wait(1)
     prepare = next(body for body in solo.sent_to(B) if isinstance(body, Prepare))
 
@@ -75,7 +76,7 @@ def test_s5_a_ballot_on_other_terms_is_refused_and_shown() -> None:
 
 def test_s5_by_default_a_ring_is_formed_only_when_every_listed_peer_has_accepted() -> None:
     solo = Solo(init=None, dial=("b:1", "c:1"))
-    solo.ask(Prime(60_000))
+    solo.submit(Prime(60_000))
     for peer, address in ((B, "b:1"), (C, "c:1")):
         solo.wait(3_000)
         assert not any(isinstance(body, Prepare) for _, body in solo.sent), "not before all are met"
@@ -147,11 +148,9 @@ def test_a_host_joins_at_once_the_ring_that_it_forms_with_one_that_is_not_its_pe
     )
     world.run_for(5_000)
     world.crash("h1")
-    world.crash("h3")
-    world.restart("h3")
-    world.run_for(10_000)
+    restart(world, "h3", run_ms=10_000)
 
-    world.ask("h2", Prime(10_000))
+    submit(world, "h2", Prime(10_000))
     world.run_for(3_000)
 
     assert world.hosts["h3"].has_ring
@@ -161,7 +160,7 @@ def test_a_host_joins_at_once_the_ring_that_it_forms_with_one_that_is_not_its_pe
 def test_seeds_that_list_only_one_of_them_form_a_ring(asked: str) -> None:
     world = World(hosts=4, init="seed=h1,h2,h3,h4", dial=lambda name: ("h1",), checked=False)
 
-    world.ask(asked, Prime(30_000))
+    submit(world, asked, Prime(30_000))
     world.run_for(20_000)
 
     assert all(host.has_ring for host in world.hosts.values())
@@ -172,7 +171,7 @@ def test_a_host_that_has_put_off_a_ring_helps_to_form_no_other_one() -> None:
     solo = Solo(init="consensus=3", dial=("b:1",))
     solo.link(C, cluster="thering")
     solo.link(B, cluster="", dialled="b:1")
-    solo.ask(Prime(100_000))
+    solo.submit(Prime(100_000))
 
     solo.wait(60_000)
 
@@ -212,9 +211,7 @@ def test_a_seed_whose_disk_is_lost_issues_nothing_while_the_others_are_out_of_re
     assert isinstance(first.answer, Leased)
     for other in ("h2", "h3"):
         world.cut("h1", other)
-    world.crash("h1")
-    world.lose_disk(world.hosts["h1"], world.hosts["h1"].settings.init)
-    world.restart("h1")
+    lose_disk(world, "h1", world.hosts["h1"].settings.init)
 
     alone = world.ask("h1", Allocate("after", None, 30_000))
     world.run_for(31_000)
@@ -296,7 +293,7 @@ def test_s5_a_name_that_leads_to_this_host_stands_for_its_other_addresses(name: 
     effects = solo.step(LinkUp(1, name, "192.0.2.1", ("192.0.2.2:1",)))
     solo.step(Received(1, next(one.message for one in effects if isinstance(one, Send))))
 
-    solo.ask(Prime(10_000))
+    solo.submit(Prime(10_000))
     solo.wait(5_000)
 
     assert bool(solo.peer.cluster) == forms_a_ring

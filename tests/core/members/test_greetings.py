@@ -87,10 +87,10 @@ def test_a_host_that_was_forgotten_before_it_was_met_still_takes_part_in_forming
     """B had dialled this host, which then waited for ever to meet B at the address that it no longer dialled. Seed
     2511920 of an earlier simulator."""
     solo = Solo(init=None, dial=(f"{B}:6783",))
-    solo.ask(Forget(f"{B}:6783"))
+    solo.submit(Forget(f"{B}:6783"))
     solo.link(B, cluster="")
 
-    solo.ask(Allocate("c", None, 5_000))
+    solo.submit(Allocate("c", None, 5_000))
     solo.wait(1_000)
 
     assert [body for body in solo.sent_to(B) if isinstance(body, Prepare)]

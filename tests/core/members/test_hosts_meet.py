@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from support.holders import answer
 from support.solo import Solo
+from support.verbs import answer
 
 from ringipam.api.cluster import Connect, Forget, Prime
 from ringipam.api.leases import Allocate, Leased

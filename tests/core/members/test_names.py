@@ -24,7 +24,7 @@ def electing(seeds: str, full_name: str, *peers: str, observer: bool = False) ->
     solo.restart()
     for peer in peers:
         solo.link(peer, cluster="", observer=observer)
-    solo.ask(Prime(5_000))
+    solo.submit(Prime(5_000))
     solo.wait(1_000)
     assert not solo.peer.cluster
     return [body.terms.acceptors for _, body in solo.sent if isinstance(body, Prepare)]

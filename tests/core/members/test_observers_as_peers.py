@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import product
 
 import pytest
+from support.verbs import submit
 
 from ringipam.api.cluster import Connect, Forget, Prime
 from ringipam.api.views import ShowStatus
@@ -23,7 +24,7 @@ def launched(peers: dict[str, str], forming: str, off: str = "") -> World:
     )
     for name in sorted(peers.keys() - {off}):
         world.hosts[name].start()
-        world.ask(name, Prime(60_000))
+        submit(world, name, Prime(60_000))
     return world
 
 
@@ -62,10 +63,10 @@ def test_the_host_says_whom_its_peer_waits_for_and_joins_that_ring() -> None:
 
 def test_a_host_that_connect_has_named_counts_until_it_is_forgotten() -> None:
     world = launched({"h1": "", "h2": "", "h3": "h2"}, "h3", off="h1")
-    world.ask("h2", Connect("h1:6783"))
+    submit(world, "h2", Connect("h1:6783"))
     assert not rings(world)
 
-    world.ask("h2", Forget("h1:6783"))
+    submit(world, "h2", Forget("h1:6783"))
 
     assert rings(world)
 
@@ -100,7 +101,7 @@ def test_an_observer_leaves_its_older_ring_time_to_call() -> None:
     world = launched({"h2": "", "h3": "h2"}, "h3", off="h2")
     world.run_for(6_000)
     world.hosts["h2"].start()
-    world.ask("h3", Connect("h2:6783"))
+    submit(world, "h3", Connect("h2:6783"))
 
     assert not rings(world, 4_900)
     assert rings(world)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from support.solo import Solo
+from support.verbs import submit
 
 from ringipam.api.leases import Allocate
 from ringipam.core.events import DeadlinePassed, Send
@@ -57,7 +58,7 @@ def test_a_far_member_is_asked_in_the_background_through_one_of_many_neighbours(
 
 def test_the_founders_do_not_keep_the_replicas_of_all_that_join() -> None:
     world = World(1, FOUNDERS, "10.0.0.0/16", "seed=h1,h2,h3", copies=2, checked=False)
-    world.ask("h1", Allocate("first", None, 5_000))
+    submit(world, "h1", Allocate("first", None, 5_000))
     for number in range(4, 15):
         world.run_for(300)
         world.add_host(f"h{number}", "observer", FOUNDERS).start()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from support.verbs import until
 from support.worlds import with_old_host, world_of
 
 from ringipam.core.events import DeadlinePassed
@@ -25,7 +26,7 @@ def collect(world: World, host: str) -> Unconfirmed:
     found: list[Unconfirmed] = []
     world.hosts[host].peer.receipts.collect(KIND, [NAME], found.append)
     world.hosts[host].deliver(DeadlinePassed())
-    assert world.run_until(lambda: bool(found), SILENT_MS + 500)
+    until(world, lambda: bool(found), SILENT_MS + 500)
     return found[0]
 
 

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 from support.holders import leased
-from support.nexthops import ask
+from support.verbs import accepted, answer, refusal, submit, until, warnings
 from support.worlds import with_old_host
 
 from ringipam.api.cluster import Leave, Prime
 from ringipam.api.leases import Allocate, Reconcile, Release
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.members import Tunnel
-from ringipam.errors import NotReadyError, RequestError
+from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError
 from ringipam.features.routes.requests import FindRoutes, ReleaseTunnelAddress, SwitchTunnels, TellTunnel
 from ringipam.model.lease import STATIC, TUNNEL, VIA, check_new_holder
 from sim.world.cluster import World
@@ -27,14 +27,14 @@ def ring(*, checked: bool = True, **settings: dict[str, object]) -> World:
     for name, host in world.hosts.items():
         host.settings = replace(host.settings, **{"routes": "direct", **settings.get(name, {})})
         host.start()
-    ask(world, "h1", Prime(10_000))
+    answer(world, "h1", Prime(10_000))
     world.run_for(4_000)
     return world
 
 
 def states(world: World) -> set[str]:
     world.run_for(1_000)
-    return {ask(world, name, FindRoutes()).tunnels.state for name in world.hosts}
+    return {answer(world, name, FindRoutes()).tunnels.state for name in world.hosts}
 
 
 def switch_on(world: World, verb: SwitchTunnels = ON, **said: dict[str, object]):
@@ -42,14 +42,10 @@ def switch_on(world: World, verb: SwitchTunnels = ON, **said: dict[str, object])
     request = world.ask("h1", verb)
     assert states(world) == {"trying"}
     for name, fields in said.items():
-        switch = ask(world, name, FindRoutes()).tunnels.switch
-        ask(world, name, TellTunnel(Tunnel(switch, 6783, name.encode() * 16)._replace(**fields)))
-    assert world.run_until(lambda: not request.open, 10_000)
+        switch = answer(world, name, FindRoutes()).tunnels.switch
+        answer(world, name, TellTunnel(Tunnel(switch, 6783, name.encode() * 16)._replace(**fields)))
+    until(world, lambda: not request.open, 10_000)
     return request.answer
-
-
-def warnings(world: World, host: str) -> str:
-    return " ".join(ask(world, host, ShowStatus())["warnings"])
 
 
 def test_a_ring_has_tunnels_only_if_a_founder_asks_for_them() -> None:
@@ -71,12 +67,12 @@ def test_the_option_in_a_running_ring_changes_nothing_and_warns() -> None:
 def test_tunnels_are_on_once_all_hosts_with_routes_have_shaken_hands_and_off_on_request() -> None:
     world = ring(h3={"routes": "off"})
 
-    answer = switch_on(world, h1={}, h2={})
-    assert answer["changed"]
-    assert answer["warnings"] == ["nothing is encrypted to or from containers on h3, because of --routes off"]
+    found = switch_on(world, h1={}, h2={})
+    assert found["changed"]
+    assert found["warnings"] == ["nothing is encrypted to or from containers on h3, because of --routes off"]
     assert states(world) == {"on"}
-    assert not ask(world, "h2", ON)["changed"]
-    assert [ask(world, "h2", OFF)["changed"] for _ in range(2)] == [True, False]
+    assert not answer(world, "h2", ON)["changed"]
+    assert [answer(world, "h2", OFF)["changed"] for _ in range(2)] == [True, False]
     assert states(world) == {"off"}
 
 
@@ -91,9 +87,9 @@ def test_tunnels_are_on_once_all_hosts_with_routes_have_shaken_hands_and_off_on_
 def test_a_host_without_a_tunnel_is_named_and_only_force_cuts_it_off(third: dict, named: str) -> None:
     world = ring()
 
-    refusal = switch_on(world, h1={}, h2={}, **third)
-    assert isinstance(refusal, NotReadyError)
-    assert named in refusal.message
+    error = switch_on(world, h1={}, h2={}, **third)
+    assert isinstance(error, NotReadyError)
+    assert named in error.message
     assert states(world) == {"off"}
 
     assert named in switch_on(world, SwitchTunnels("on", 5_000, force=True), h1={}, h2={}, **third)["warnings"][0]
@@ -102,8 +98,8 @@ def test_a_host_without_a_tunnel_is_named_and_only_force_cuts_it_off(third: dict
 
 def test_what_hosts_have_said_in_an_earlier_attempt_does_not_count() -> None:
     world = ring()
-    switch_on(world, h1={}, h2={}, h3={})
-    ask(world, "h1", OFF)
+    accepted(switch_on(world, h1={}, h2={}, h3={}))
+    answer(world, "h1", OFF)
 
     assert "no answer from h2" in switch_on(world, h1={}, h3={}).message
 
@@ -111,7 +107,7 @@ def test_what_hosts_have_said_in_an_earlier_attempt_does_not_count() -> None:
 def test_a_host_of_release_0_4_is_named_before_anything_is_written() -> None:
     world = with_old_host("0.4")
 
-    assert "an earlier release runs on h3" in ask(world, "h1", ON).message
+    refusal(world, "h1", ON, NotReadyError, "an earlier release runs on h3")
     assert not any(name.startswith("tunnels/") for name in world.hosts["h1"].disk.durable.documents)
 
 
@@ -119,13 +115,13 @@ def test_a_host_of_release_0_4_is_named_before_anything_is_written() -> None:
 def test_not_even_force_gives_tunnels_that_would_protect_nothing(settings: dict) -> None:
     world = ring(h1=settings)
 
-    assert isinstance(ask(world, "h1", SwitchTunnels("on", 5_000, force=True)), RequestError)
+    refusal(world, "h1", SwitchTunnels("on", 5_000, force=True), RequestError)
     assert states(world) == {"off"}
 
 
 def test_only_the_host_that_began_an_attempt_ends_it_after_a_crash() -> None:
     world = ring()
-    world.ask("h1", SwitchTunnels("on", 30_000))
+    submit(world, "h1", SwitchTunnels("on", 30_000))
     assert states(world) == {"trying"}
     world.crash("h1")
     world.run_for(60_000)
@@ -139,12 +135,12 @@ def test_only_the_host_that_began_an_attempt_ends_it_after_a_crash() -> None:
 
 def test_a_host_that_ends_its_attempt_late_leaves_the_tunnels_on_and_force_still_tests_the_others() -> None:
     world = ring()
-    world.ask("h3", SwitchTunnels("on", 30_000))
+    submit(world, "h3", SwitchTunnels("on", 30_000))
     assert states(world) == {"trying"}
     world.crash("h3")
     world.run_for(60_000)
     request = world.ask("h1", SwitchTunnels("on", 10_000, force=True))
-    assert world.run_until(lambda: not request.open, 30_000)
+    until(world, lambda: not request.open, 30_000)
     assert "no answer from h1, h2" in " ".join(request.answer["warnings"])
 
     world.restart("h3")
@@ -156,7 +152,7 @@ def test_a_host_that_ends_its_attempt_late_leaves_the_tunnels_on_and_force_still
 def test_a_ring_in_which_no_host_keeps_routes_gets_no_tunnels() -> None:
     world = ring(**{name: {"routes": "off"} for name in ("h1", "h2", "h3")})
 
-    assert "all hosts run with --routes off" in ask(world, "h1", ON).message
+    refusal(world, "h1", ON, NotReadyError, "all hosts run with --routes off")
     assert states(world) == {"off"}
 
 
@@ -168,7 +164,7 @@ def test_a_new_host_does_not_take_the_tunnels_for_off_before_it_has_heard_of_the
 
     for _ in range(600):
         world.run_for(1)
-        wanted = ask(world, "h4", FindRoutes()).tunnels
+        wanted = answer(world, "h4", FindRoutes()).tunnels
         seen.add(wanted.state if wanted.is_known else "unknown")
 
     assert seen == {"unknown", "on"}
@@ -176,15 +172,15 @@ def test_a_new_host_does_not_take_the_tunnels_for_off_before_it_has_heard_of_the
 
 def test_only_the_daemon_ends_the_lease_of_the_tunnel() -> None:
     world = ring(checked=False)  # the checkers know only the releases of users
-    lease = leased(ask(world, "h2", Allocate(TUNNEL, None, 5_000, STATIC, {VIA: TUNNEL})))
+    lease = leased(answer(world, "h2", Allocate(TUNNEL, None, 5_000, STATIC, {VIA: TUNNEL})))
 
     for verb in Release(TUNNEL), Release(TUNNEL, lease=lease.lease):
-        assert "in its tunnel" in ask(world, "h2", verb).message
-    assert not ask(world, "h2", Reconcile(frozenset(), 0)).leases
-    assert "removed from its tunnel" in ask(world, "h2", Leave(3_000, drop_leases=True)).message
+        refusal(world, "h2", verb, RequestError, "in its tunnel")
+    assert not answer(world, "h2", Reconcile(frozenset(), 0)).leases
+    refusal(world, "h2", Leave(3_000, drop_leases=True), RequestTimeoutError, "removed from its tunnel")
     assert list(world.hosts["h2"].disk.durable.leases.values()) == [lease]
 
-    ask(world, "h2", ReleaseTunnelAddress(lease.lease))
-    assert world.run_until(lambda: ask(world, "h2", ShowStatus())["state"] == "left", 20_000, 500)
+    answer(world, "h2", ReleaseTunnelAddress(lease.lease))
+    until(world, lambda: answer(world, "h2", ShowStatus())["state"] == "left", 20_000, 500)
     with pytest.raises(RequestError):
         check_new_holder(TUNNEL)

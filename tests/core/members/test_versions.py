@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 from support.solo import Solo
+from support.verbs import submit
 
 from ringipam.api.cluster import Prime
 from ringipam.api.views import ShowPeers, ShowStatus
@@ -143,7 +144,7 @@ def releases_seen_by_h1(*, older: str = "", unlinked: str = "") -> dict[str, tup
         host.core = core if name == older else None
         host.settings = replace(host.settings, release="" if name == older else "0.5.7")
         host.start()
-    world.ask("h1", Prime(10_000))
+    submit(world, "h1", Prime(10_000))
     world.run_for(10_000)
     if unlinked:
         world.network.cut_between(["h1"], [unlinked])

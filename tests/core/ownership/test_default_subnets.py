@@ -9,7 +9,8 @@ import pytest
 from support.holders import leased
 from support.pools import inside
 from support.solo import Solo
-from support.worlds import answer, world_of
+from support.verbs import answer
+from support.worlds import world_of
 
 from ringipam.api.cluster import AddRange, Apply, Prime
 from ringipam.api.defaults import Preferred, ShowPreferred
@@ -28,7 +29,7 @@ COVERED = Apply(Plan({"storage": Pool(LOW)}))
 
 def host(ranges: str = f"{LOW} {HIGH}") -> Solo:
     solo = Solo(ranges)
-    solo.ask(Prime(5_000))
+    solo.submit(Prime(5_000))
     return solo
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import allocate_all, answer, cut_off, leased
+from support.holders import allocate_all, leased
+from support.verbs import answer, cut_off, restart
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
@@ -96,9 +97,7 @@ def test_a_restart_takes_no_second_share() -> None:
     world = founded("10.32.0.0/12")
     name = join(world)
 
-    world.crash(name)
-    world.restart(name)
-    world.run_for(15_000)
+    restart(world, name, run_ms=15_000)
 
     assert sizes(world, name) == [4_096]
 

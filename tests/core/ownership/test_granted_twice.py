@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
+from support.verbs import answer, answer_or_refusal, refusal
 from support.worlds import world_of
 
 from ringipam.api.cluster import RemovePeers, Resolve
@@ -11,6 +12,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, R
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
 from ringipam.core.durable import Stored
+from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import Cidr, address_text
 from sim.world.cluster import World
@@ -78,7 +80,7 @@ def test_the_conflict_names_the_user_that_lost_its_lease_and_lasts_until_it_is_r
     def resolve(*hosts: str) -> None:
         for host in hosts:
             if in_doubt(world, host):
-                answer(world, host, Resolve(address, address + 1, False))
+                answer(world, host, Resolve(address, address + 1, False), may_fail=RequestError)
         world.run_for(60_000)
 
     resolve("h2", "h3", "h4", "h5")
@@ -106,7 +108,7 @@ def test_the_host_that_keeps_the_address_hears_of_both_grants_as_soon_as_any_hos
 
     world.run_for(50)
 
-    assert not isinstance(answer(world, "h2", ClaimAddress("web", address, 24, 0)), Leased), "ann has it"
+    refusal(world, "h2", ClaimAddress("web", address, 24, 0), RequestTimeoutError)  # ann has it
     assert in_doubt(world, "h2") == [address_text(address)]
 
 
@@ -130,7 +132,7 @@ def test_a_user_is_named_if_its_host_keeps_the_address_and_loses_the_lease(is_re
     world.network.mend_all()
     world.run_for(60_000)
 
-    assert not isinstance(answer(world, "h1", ClaimAddress("web", address, 24, 5_000)), Leased)
+    assert not isinstance(answer_or_refusal(world, "h1", ClaimAddress("web", address, 24, 5_000)), Leased)
     assert "user:ann" in str(answer(world, "h1", ShowConflicts()))
 
 
@@ -151,7 +153,7 @@ def test_a_claim_by_the_other_host_does_not_end_the_conflict_that_names_a_user(i
         answer(world, "h5", Resolve(address, address + 1))
         world.run_for(60_000)
 
-    assert not isinstance(answer(world, "h5", ClaimAddress("web", address, 24, 5_000)), Leased)
+    refusal(world, "h5", ClaimAddress("web", address, 24, 5_000), RequestTimeoutError)
     assert "user:ann" in str(answer(world, "h1", ShowConflicts()))
 
 
@@ -196,7 +198,7 @@ def test_a_user_is_named_although_the_donor_was_removed_and_runs_again(wait_ms: 
     world.crash("h3")
     world.network.mend_all()
     world.run_for(20_000 + wait_ms)
-    assert isinstance(answer(world, "h1", RemovePeers((peer,), 20_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((peer,), 20_000, off=True))
 
     world.restart("h3")
     world.run_for(30_000)
@@ -247,7 +249,7 @@ def test_s34_a_resolution_does_not_count_for_a_user_that_becomes_known_after_it(
 
     world.network.mend_all()
     world.run_for(90_000)
-    assert isinstance(answer(world, "h3", RemovePeers((former,), 20_000, off=True)), dict)
+    answer(world, "h3", RemovePeers((former,), 20_000, off=True))
     world.run_for(60_000)
 
     assert in_doubt(world, "h2"), f"db and user:ann both have {ann.address}"

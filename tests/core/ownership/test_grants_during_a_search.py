@@ -52,6 +52,6 @@ def test_one_search_serves_all_requests_that_wait_for_resting_addresses() -> Non
     for _ in range(2):  # the first search began when only one request waited
         search = solo.answer(LookAround(network.near, (), {}, answers)).search
         answers = dict.fromkeys(search, "")
-    solo.ask(LookAround(network.near, (), {}, answers))
+    solo.submit(LookAround(network.near, (), {}, answers))
 
     assert all(isinstance(solo.answers.get(one), Leased) for one in waiting)

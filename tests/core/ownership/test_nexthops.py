@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from support.disputes import with_carried_leases
-from support.nexthops import ask
 from support.peers import B, C
 from support.solo import Solo, ip
 from support.two_rings import give_up, two_rings
+from support.verbs import answer
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, ClaimAddress
@@ -30,36 +30,36 @@ def found(solo: Solo) -> FoundRoutes:
 
 def routes(world: World, host: str) -> dict[str, str]:
     """Return prefix → host, as `host` sees it."""
-    return {str(one.prefix): one.host for one in ask(world, host, FindRoutes()).others}
+    return {str(one.prefix): one.host for one in answer(world, host, FindRoutes()).others}
 
 
 def test_each_host_has_routes_to_the_ranges_of_the_others_and_none_to_its_own() -> None:
     world = World(hosts=2, address_range="10.0.0.0/24", init="consensus=2")
-    ask(world, "h1", Allocate("c1", None, 5_000))
+    answer(world, "h1", Allocate("c1", None, 5_000))
     world.run_for(5_000)
 
     assert routes(world, "h1") == {"10.0.0.128/25": "h2"}
     assert routes(world, "h2") == {"10.0.0.0/25": "h1"}
-    assert ask(world, "h1", FindRoutes()).own == (parse_cidr("10.0.0.0/25"),)
+    assert answer(world, "h1", FindRoutes()).own == (parse_cidr("10.0.0.0/25"),)
 
 
 def test_hosts_learn_where_the_others_take_packets() -> None:
     world = World(hosts=2, address_range="10.0.0.0/24", init="consensus=2")
-    ask(world, "h1", Allocate("c1", None, 5_000))
-    ask(world, "h1", FindRoutes((HOP,)))
+    answer(world, "h1", Allocate("c1", None, 5_000))
+    answer(world, "h1", FindRoutes((HOP,)))
     world.run_for(2_000)
 
-    assert [one.next_hops for one in ask(world, "h2", FindRoutes()).others] == [(HOP,)]
+    assert [one.next_hops for one in answer(world, "h2", FindRoutes()).others] == [(HOP,)]
 
 
 def test_the_answer_is_the_same_object_until_something_changes() -> None:
     world = World(hosts=2, address_range="10.0.0.0/24", init="consensus=2")
-    ask(world, "h1", Allocate("c1", None, 5_000))
+    answer(world, "h1", Allocate("c1", None, 5_000))
     world.run_for(5_000)
-    before = ask(world, "h1", FindRoutes())
-    ask(world, "h1", Allocate("c2", None, 5_000))
+    before = answer(world, "h1", FindRoutes())
+    answer(world, "h1", Allocate("c2", None, 5_000))
 
-    assert ask(world, "h1", FindRoutes()) is before
+    assert answer(world, "h1", FindRoutes()) is before
 
 
 def test_the_daemon_is_woken_by_what_changes_routes_and_not_by_other_news() -> None:
@@ -115,9 +115,9 @@ def test_excluded_addresses_get_no_route_unless_they_were_claimed() -> None:
     world = World(
         hosts=2, address_range="10.0.0.0/24", init="consensus=2", excluded=(parse_cidr("10.0.0.192/26").range,)
     )
-    ask(world, "h1", Allocate("c1", None, 5_000))
-    ask(world, "h2", ClaimAddress("c2", ip("10.0.0.200"), 24, 5_000))
-    ask(world, "h2", FindRoutes((HOP,)))
+    answer(world, "h1", Allocate("c1", None, 5_000))
+    answer(world, "h2", ClaimAddress("c2", ip("10.0.0.200"), 24, 5_000))
+    answer(world, "h2", FindRoutes((HOP,)))
     world.run_for(5_000)
 
     assert routes(world, "h1") == {"10.0.0.128/26": "h2", "10.0.0.200/32": "h2"}
@@ -138,51 +138,51 @@ def test_the_ranges_of_a_former_peer_lead_to_the_same_host() -> None:
 def test_no_route_leads_to_the_host_that_only_keeps_the_lease_of_a_user_of_another_ring() -> None:
     """It would take the packets for the holder in the ring that stays, such as the answers of its DHCP server."""
     world, lease = two_rings()
-    ask(world, "h1", ClaimAddress("user:bob", lease.at, 27, 5_000))
+    answer(world, "h1", ClaimAddress("user:bob", lease.at, 27, 5_000))
     give_up(world)
     for host in world.hosts:
-        ask(world, host, FindRoutes(next_hops=(int(host[1:]),)))
+        answer(world, host, FindRoutes(next_hops=(int(host[1:]),)))
     world.run_for(5_000)
 
-    assert [one.host for one in ask(world, "h2", FindRoutes()).others if lease.at in one.prefix.range] == ["h1"]
+    assert [one.host for one in answer(world, "h2", FindRoutes()).others if lease.at in one.prefix.range] == ["h1"]
 
 
 def test_groups_and_devices_get_no_route_if_their_range_is_a_part_of_the_hosts_network() -> None:
     world = World(hosts=2, address_range="10.0.0.0/24", init="consensus=2", copies=1)
-    ask(world, "h1", Allocate("c1", None, 5_000))
+    answer(world, "h1", Allocate("c1", None, 5_000))
     plan = Plan(pool={"printers": Pool("10.0.0.16/28", managed=False)}, group={"web": Group(("10.0.0.200/23",))})
-    assert isinstance(ask(world, "h1", Apply(plan)), dict)
+    answer(world, "h1", Apply(plan))
 
     def without_route(network: str) -> set[int]:
-        answer = ask(world, "h1", FindRoutes(near=(parse_cidr(network),)))
-        prefixes = *answer.own, *(one.prefix for one in answer.others)
+        routes = answer(world, "h1", FindRoutes(near=(parse_cidr(network),)))
+        prefixes = *routes.own, *(one.prefix for one in routes.others)
         return {last for last in range(256) if not any(ip(f"10.0.0.{last}") in one.range for one in prefixes)}
 
     assert without_route("10.0.0.0/23") == {*range(16, 32)}, "a container may still have the address of the group"
-    ask(world, "h1", ClaimAddress("group:web", ip("10.0.0.200"), 23, 5_000))
+    answer(world, "h1", ClaimAddress("group:web", ip("10.0.0.200"), 23, 5_000))
     assert without_route("10.0.0.0/23") == {*range(16, 32), 200}
     assert without_route("192.168.77.0/24") == set()
 
 
 def test_a_container_keeps_its_route_when_a_pool_of_devices_is_laid_over_it() -> None:
     world, near = World(hosts=2, address_range="10.0.0.0/24", init="consensus=2"), (parse_cidr("10.0.0.0/23"),)
-    lease = ask(world, "h1", Allocate("c1", None, 5_000)).lease
-    ask(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.0/25", managed=False)})))
-    ask(world, "h1", FindRoutes((HOP,), near=near))
+    lease = answer(world, "h1", Allocate("c1", None, 5_000)).lease
+    answer(world, "h1", Apply(Plan(pool={"printers": Pool("10.0.0.0/25", managed=False)})))
+    answer(world, "h1", FindRoutes((HOP,), near=near))
     world.run_for(5_000)
 
-    assert f"{lease.address}/32" in [str(one.prefix) for one in ask(world, "h2", FindRoutes(near=near)).others]
+    assert f"{lease.address}/32" in [str(one.prefix) for one in answer(world, "h2", FindRoutes(near=near)).others]
 
 
 def test_the_firewall_stays_closed_for_the_hosts_network_and_devices_but_not_for_a_virtual_address() -> None:
     world = World(hosts=2, address_range="10.0.0.0/22", init="consensus=2")
-    ask(world, "h1", Allocate("c1", None, 5_000))
+    answer(world, "h1", Allocate("c1", None, 5_000))
     plan = Plan({"printers": Pool("10.0.1.0/30", managed=False)}, {"web": Group(("10.0.1.3/32",), mode="available")})
-    ask(world, "h1", Apply(plan))
+    answer(world, "h1", Apply(plan))
     world.run_for(5_000)
 
     def unrouted(*near: str) -> list[str]:
-        return list(map(str, ask(world, "h1", FindRoutes(near=tuple(map(parse_cidr, near)))).unrouted))
+        return list(map(str, answer(world, "h1", FindRoutes(near=tuple(map(parse_cidr, near)))).unrouted))
 
     assert unrouted() == ["10.0.1.0/31", "10.0.1.2/32"]
     assert unrouted("10.0.2.0/24") == ["10.0.1.0/31", "10.0.1.2/32", "10.0.2.0/24"]
@@ -191,16 +191,16 @@ def test_the_firewall_stays_closed_for_the_hosts_network_and_devices_but_not_for
 
 def test_a_claim_in_the_exclude_of_a_pool_is_a_container_unless_the_pool_is_the_hosts_network() -> None:
     world = World(hosts=2, address_range="10.0.0.0/22", init="consensus=2")
-    ask(world, "h1", Allocate("c1", None, 5_000))
-    ask(world, "h1", Apply(Plan({"lan": Pool("10.0.1.0/24", exclude=("10.0.1.8/31",))})))
+    answer(world, "h1", Allocate("c1", None, 5_000))
+    answer(world, "h1", Apply(Plan({"lan": Pool("10.0.1.0/24", exclude=("10.0.1.8/31",))})))
     world.run_for(5_000)
-    ask(world, "h2", ClaimAddress("dns", ip("10.0.1.9"), 24, 5_000))
+    answer(world, "h2", ClaimAddress("dns", ip("10.0.1.9"), 24, 5_000))
 
     def unrouted(*near: str) -> list[str]:
         networks = tuple(map(parse_cidr, near))
-        ask(world, "h2", FindRoutes((HOP,), near=networks))
+        answer(world, "h2", FindRoutes((HOP,), near=networks))
         world.run_for(2_000)
-        return list(map(str, ask(world, "h1", FindRoutes(near=networks)).unrouted))
+        return list(map(str, answer(world, "h1", FindRoutes(near=networks)).unrouted))
 
     assert unrouted() == ["10.0.1.8/32"]
     assert unrouted("10.0.1.0/24") == ["10.0.1.0/24"]

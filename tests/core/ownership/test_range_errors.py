@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.holders import allocate_all, answer
+from support.holders import allocate_all
 from support.solo import Solo
+from support.verbs import answer, lose_disk, submit
 
 from ringipam.api.cluster import AddRange, Prime, RemovePeers
 from ringipam.api.leases import Allocate, Leased
@@ -15,7 +16,7 @@ from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.rounds import AskRemoval
 from ringipam.errors import NotReadyError, OutOfRangeError, RequestError
 from ringipam.model.address import parse_cidr, parse_range
-from ringipam.model.config import Config, parse_init
+from ringipam.model.config import Config
 from sim.world.cluster import World
 
 OTHER = "other.00000000bbbb"
@@ -40,7 +41,7 @@ def test_a_default_subnet_that_no_range_of_the_ring_has_is_named_and_the_other_r
     solo.settings = replace(solo.settings, ranges=(), subnet=parse_cidr("192.168.0.0/24"))
     solo.restart()
 
-    refused, status = solo.answer(Allocate("c1", None, 5_000)), solo.answer(ShowStatus())
+    refused, status = solo.refusal(Allocate("c1", None, 5_000), OutOfRangeError), solo.answer(ShowStatus())
 
     assert isinstance(refused, OutOfRangeError)
     assert refused.message == "--subnet 192.168.0.0/24 does not lie inside 10.0.0.0/24: restart this daemon without it"
@@ -77,7 +78,7 @@ def test_options_are_read_without_an_iprange_too(option: dict[str, str]) -> None
 def test_an_allocation_that_follows_at_once_on_a_new_range_waits_until_that_is_issued() -> None:
     world = World(hosts=3, init="consensus=3")
     world.run_for(2_000)
-    world.ask("h1", Allocate("first", None, 5_000))
+    submit(world, "h1", Allocate("first", None, 5_000))
     world.run_for(8_000)
     new = parse_cidr("10.1.0.0/24")
     added = world.ask("h2", AddRange(new, 5_000))
@@ -96,10 +97,7 @@ def test_status_does_not_ask_for_a_witness_once_the_new_peer_owns_addresses() ->
     world.run_for(5_000)
     host = world.hosts["h1"]
     old = host.settings.peer
-    world.crash("h1")
-    world.lose_disk(host, parse_init("observer", host.settings.dial))
-    world.restart("h1")
-    world.run_for(20_000)
+    lose_disk(world, "h1", run_ms=20_000)
     assert "second member" in answer(world, "h1", ShowStatus())["reason"]
     allocate_all(world, "h2")
 

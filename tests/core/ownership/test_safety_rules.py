@@ -213,7 +213,7 @@ def test_s16_request_numbers_rise_over_restarts() -> None:
     def number_of_a_request(solo: Solo) -> int:
         solo.link(B)
         solo.sent.clear()
-        solo.ask(claim("x", "10.0.0.5"))
+        solo.submit(claim("x", "10.0.0.5"))
         return next(body.number for body in solo.sent_to(B) if isinstance(body, SpaceRequest))
 
     solo = Solo()
@@ -378,9 +378,8 @@ def test_s22_a_late_retry_of_a_release_does_not_free_the_next_holders_address() 
     second = solo.allocate("web")
     assert second.address == first.address
 
-    late = solo.answer(Release("web", lease=first.lease))
+    solo.refusal(Release("web", lease=first.lease), NotFoundError)
 
-    assert isinstance(late, NotFoundError)
     assert solo.peer.leases[second.lease] == second
 
 

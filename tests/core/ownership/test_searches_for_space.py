@@ -60,7 +60,7 @@ def test_hosts_that_wait_for_two_addresses_do_not_pass_one_of_them_round_and_rou
     def asked() -> list[SpaceRequest]:
         return [body for body in solo.sent_to(B) if isinstance(body, SpaceRequest)]
 
-    solo.ask(AllocateAll(tuple(Allocate("c", parse_cidr(one), 20_000) for one in ranges), 20_000))
+    solo.submit(AllocateAll(tuple(Allocate("c", parse_cidr(one), 20_000) for one in ranges), 20_000))
     (first,) = asked()
     one = ip("10.0.0.7")
     solo.receive(B, Grant(first.number, (Segment(one, one + 1, Claim(0, 2, ME, B)),), ()))

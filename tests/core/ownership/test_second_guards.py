@@ -6,7 +6,8 @@ import pytest
 from msgspec import structs
 from support.holders import leased
 from support.two_rings import MAC, two_rings
-from support.worlds import answer, world_of
+from support.verbs import answer
+from support.worlds import world_of
 
 from ringipam.api.cluster import Apply, Connect, Rejoin
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
@@ -16,6 +17,7 @@ from ringipam.core.holders.book import takes_place_of
 from ringipam.core.holders.kinds.virtual import GroupUse
 from ringipam.core.peer import Peer
 from ringipam.core.state import State
+from ringipam.errors import NoSpaceError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import parse_address
 from ringipam.model.lease import MODE, PASSED
@@ -53,10 +55,10 @@ def test_s27_a_lease_whose_id_is_an_address_proves_no_restart() -> None:
 
 def test_s32_no_container_gets_the_address_of_a_group_that_has_no_lease_yet() -> None:
     world = world_of(address_range="10.0.0.0/28", checked=False)
-    assert isinstance(answer(world, "h1", Apply(Plan(group={"web": Group(("10.0.0.2/28",))}))), dict)
+    answer(world, "h1", Apply(Plan(group={"web": Group(("10.0.0.2/28",))})))
     world.run_for(2_000)
 
-    answers = [answer(world, "h1", Allocate(f"c{number}", None, 5_000)) for number in range(14)]
+    answers = [answer(world, "h1", Allocate(f"c{number}", None, 5_000), may_fail=NoSpaceError) for number in range(14)]
 
     issued = {one.lease.at for one in answers if isinstance(one, Leased)}
     assert len(issued) >= 12
@@ -79,7 +81,7 @@ def test_s33_a_claim_inside_a_block_does_not_become_a_device() -> None:
 def test_s38_a_host_takes_the_addresses_of_dhcp_clients_into_the_next_ring(is_removed: bool) -> None:
     world, _ = two_rings()
     Servers(world, world.stream("DHCP"), "h4").networks = {"h4": (world.address_range,)}
-    assert isinstance(answer(world, "h4", Apply(Plan({"metal": Pool("10.0.0.16/29", announce=("dhcp",))}))), dict)
+    answer(world, "h4", Apply(Plan({"metal": Pool("10.0.0.16/29", announce=("dhcp",))})))
     world.run_for(20_000)
     assert answer(world, "h4", PutMachine("m1", MAC)) is None
     lease = leased(answer(world, "h4", AddressMachine("m1", "metal", 8_000)))
@@ -88,7 +90,7 @@ def test_s38_a_host_takes_the_addresses_of_dhcp_clients_into_the_next_ring(is_re
     answer(world, "h5", Connect("h1:6783"))
     world.run_for(3_000)
 
-    assert isinstance(answer(world, "h5", Rejoin()), dict)
+    answer(world, "h5", Rejoin())
 
     assert world.hosts["h5"].disk.durable.meta.get(keys.LEFT_MACHINES.name) == str(lease.address)
 

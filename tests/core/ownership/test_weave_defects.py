@@ -10,6 +10,7 @@ import pytest
 from support.peers import B
 from support.rings import conflicts, ring_of, segment
 from support.solo import ME, Solo, claim, ip
+from support.verbs import cut_off, restart
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases
@@ -48,7 +49,7 @@ def test_a_range_with_a_live_lease_is_never_given_away_in_silence(held: str, inc
     assert any(B in str(entry["peers"]) for entry in shown)
     assert solo.answer(Leases("a1")) == LeaseList((lease.lease,)), "its holder keeps it"
     for number in range(256):
-        solo.ask(Allocate(f"c{number}", None, 1_000))
+        solo.submit(Allocate(f"c{number}", None, 1_000), may_fail=FencedError)
     taken = {lease.at for lease in solo.stored.leases.values()} - {ip(held)}
     for entry in shown:
         in_doubt = range(ip(str(entry["first"])), ip(str(entry["last"])) + 1)
@@ -98,7 +99,7 @@ def test_ring_and_lease_change_of_one_decision_are_one_record() -> None:
     solo = Solo("10.0.0.0/28", init="observer")
     solo.link(B, cluster="thering")
     solo.receive(B, Rumour(1, (segment("10.0.0.0", 16, 1, B, B),), ()))
-    solo.ask(claim("web", "10.0.0.5", 28))
+    solo.submit(claim("web", "10.0.0.5", 28))
     asked = next(body for body in solo.sent_to(B) if isinstance(body, SpaceRequest))
 
     solo.receive(B, Grant(asked.number, (segment("10.0.0.5", 1, 2, ME, B),), ()))
@@ -145,13 +146,6 @@ def gone_for_good(world: World, name: str) -> None:
     world.hosts[name].wanted = False
     world.crash(name)
     world.run_for(10_000)
-
-
-def cut_off(world: World, name: str) -> None:
-    for other in world.hosts:
-        if other != name:
-            world.cut(name, other)
-    world.run_for(15_000)
 
 
 def back(world: World, name: str) -> None:
@@ -208,7 +202,7 @@ def test_two_removals_of_one_peer_from_two_hosts_at_once_give_its_range_to_one_o
 def test_a_live_idle_peer_that_is_removed_by_force_stands_it_and_fences_itself() -> None:
     """In weave, the removed peer crashed."""
     world = ring_of(3, checked=False)
-    cut_off(world, "h3")
+    cut_off(world, "h3", run_ms=15_000)
 
     request = remove(world, "h1", "h3", force=True)
     world.run_for(10_000)
@@ -227,7 +221,7 @@ def test_a_live_idle_peer_that_is_removed_by_force_stands_it_and_fences_itself()
 def test_a_live_busy_peer_that_is_removed_by_force_goes_on_serving_and_both_sides_list_what_is_in_doubt() -> None:
     """In weave, the removed peer refused all updates for ever, while another issued the same addresses."""
     world = ring_of(3, checked=False)
-    cut_off(world, "h3")
+    cut_off(world, "h3", run_ms=15_000)
     leases = [world.ask("h3", Allocate(f"c{number}", None, 5_000)) for number in range(5)]
     world.run_for(1_000)
     held = {str(request.answer.lease.address) for request in leases if isinstance(request.answer, Leased)}
@@ -268,7 +262,7 @@ def test_none_of_many_leases_of_a_live_host_that_was_removed_is_issued_by_its_ne
     requests = [world.ask("h3", claim(f"c{at}", address_text(at), 8)) for at in held]
     world.run_for(1_000)
     assert all(isinstance(request.answer, Leased) for request in requests)
-    cut_off(world, "h3")
+    cut_off(world, "h3", run_ms=15_000)
     removal = remove(world, "h1", "h3", force=True)
     world.run_for(10_000)
     assert isinstance(removal.answer, dict), removal.answer
@@ -276,8 +270,7 @@ def test_none_of_many_leases_of_a_live_host_that_was_removed_is_issued_by_its_ne
     back(world, "h3")
     for restarts in (False, True):
         if restarts:
-            world.crash("h1")
-            world.restart("h1")
+            restart(world, "h1")
         world.run_for(60_000)
         owned = Intervals(possessed(world, "h1") + possessed(world, "h2"))
         assert owned.size

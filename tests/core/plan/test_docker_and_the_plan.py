@@ -5,7 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from support.holders import answer, miss_a_plan
+from support.holders import miss_a_plan
+from support.verbs import answer_or_refusal
 from support.worlds import world_of
 
 from ringipam.model.plan import Plan, Pool
@@ -21,7 +22,7 @@ async def test_a_network_gets_the_gateway_that_was_planned_while_its_host_was_of
     miss_a_plan(world, Plan(pool=before), Plan(pool={"lan": LAN}))
 
     async def ask(verb):
-        if isinstance(found := answer(world, "h2", verb), Exception):
+        if isinstance(found := answer_or_refusal(world, "h2", verb), Exception):
             world.run_for(200)
             raise found
         return found

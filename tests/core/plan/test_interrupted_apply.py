@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import allocate_all, answer, cut_off
+from support.holders import allocate_all
+from support.verbs import answer, cut_off, submit, warnings
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
-from ringipam.api.views import ShowStatus
 from ringipam.model.address import parse_address
 from ringipam.model.plan import Plan, Pool
 from sim.world.cluster import World
@@ -39,10 +39,6 @@ def pools(world: World) -> list[dict[str, Pool]]:
     return [host.peer.shared.plan.pool for host in world.hosts.values()]
 
 
-def warnings(world: World) -> str:
-    return str(answer(world, "h2", ShowStatus())["warnings"])
-
-
 @pytest.mark.parametrize("host", ["h1", "h3"])
 @pytest.mark.parametrize(
     "plans", [[Plan()], [Plan(), Plan(pool={"printers": Pool(PRINTERS.cidr)})]], ids=["deleted", "changed twice"]
@@ -54,10 +50,10 @@ def test_a_later_apply_without_changes_keeps_the_pool_of_devices(host: str, plan
     bring_back(world, host)
 
     assert pools(world) == [PLAN.pool] * 3
-    assert "the pool printers was changed on h2 and" in warnings(world)
+    assert "the pool printers was changed on h2 and" in warnings(world, "h2")
     assert not [at for at in allocate_all(world, host) if parse_address(at) in PRINTERS.subnet.range]
     answer(world, "h2", Apply(PLAN))
-    assert "printers" not in warnings(world)
+    assert "printers" not in warnings(world, "h2")
 
 
 def test_a_change_of_one_pool_does_not_undo_an_unheard_change_of_another() -> None:
@@ -76,10 +72,10 @@ def test_the_same_plan_on_several_hosts_at_once_is_no_change_and_no_clash() -> N
     version = answer(world, "h2", Apply(PLAN, dry_run=True))["version"]
 
     for host in "h2", "h3":
-        world.ask(host, Apply(PLAN))
+        submit(world, host, Apply(PLAN))
     world.run_for(5_000)
 
-    assert "printers" not in warnings(world)
+    assert "printers" not in warnings(world, "h2")
     assert answer(world, "h2", Apply(PLAN, based_on=version))["changes"] == []
 
 

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 from support.holders import leased
 from support.pools import inside
-from support.worlds import answer, world_of
+from support.verbs import answer, answer_or_refusal, refusal
+from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
@@ -27,7 +28,7 @@ def planned(*edge: str, **pools: Pool) -> World:
         world.hosts[name].settings = replace(world.hosts[name].settings, tags=("edge",))
         world.restart(name)
     world.run_for(4_000)
-    assert isinstance(answer(world, "h1", Apply(Plan(pools))), dict)
+    answer(world, "h1", Apply(Plan(pools)))
     world.run_for(1_000)
     return world
 
@@ -73,9 +74,7 @@ def test_a_host_without_the_tag_issues_nothing_of_a_pool_and_names_the_tag() -> 
     world = planned("h2", public=Pool("10.0.0.0/28", hosts=("edge",)))
 
     for verb in (pool_request("c1", "public"), ClaimAddress("c2", parse_address("10.0.0.5"), 28, 5_000)):
-        refused = answer(world, "h1", verb)
-        assert isinstance(refused, OutOfRangeError)
-        assert "is for hosts with the tag edge" in refused.message
+        refusal(world, "h1", verb, OutOfRangeError, "is for hosts with the tag edge")
     assert inside(leased(answer(world, "h2", pool_request("c1", "public"))), "10.0.0.0/28")
 
 
@@ -96,7 +95,7 @@ def test_a_host_without_the_tag_gives_what_it_owns_of_a_pool_to_hosts_that_have_
 def test_the_last_free_address_of_a_pool_is_found_by_a_host_that_has_the_tag() -> None:
     world = planned("h2", "h3", public=Pool("10.0.0.0/28", hosts=("edge",)))
 
-    found = [answer(world, "h3", pool_request(f"c{number}", "public")) for number in range(14)]
+    found = [answer(world, "h3", pool_request(f"c{number}", "public"), may_fail=NoSpaceError) for number in range(14)]
 
     assert len({leased(one).at for one in found[:-1]}) == 13, "the 14th is in use since before"
     assert isinstance(found[-1], NoSpaceError)
@@ -107,7 +106,7 @@ def test_what_a_pool_excludes_is_never_issued_and_can_be_claimed() -> None:
     gateway = parse_address("10.0.0.17")
 
     issued = []
-    while isinstance(got := answer(world, "h1", pool_request(f"c{len(issued)}")), Leased):
+    while isinstance(got := answer_or_refusal(world, "h1", pool_request(f"c{len(issued)}")), Leased):
         issued.append(got.lease.at)
 
     assert {*issued} == {*range(gateway + 1, gateway + 14)} - {*range(gateway + 3, gateway + 7)}
@@ -117,10 +116,8 @@ def test_what_a_pool_excludes_is_never_issued_and_can_be_claimed() -> None:
 def test_an_unmanaged_pool_is_only_for_addresses_that_are_claimed_by_hand() -> None:
     world = planned(printers=Pool("10.0.0.0/28", managed=False))
 
-    refused = answer(world, "h1", pool_request("c1", "printers"))
+    refusal(world, "h1", pool_request("c1", "printers"), OutOfRangeError, "not managed: claim")
 
-    assert isinstance(refused, OutOfRangeError)
-    assert "not managed: claim" in refused.message
     assert isinstance(answer(world, "h1", ClaimAddress("laser", parse_address("10.0.0.9"), 28, 5_000)), Leased)
 
 
@@ -131,7 +128,7 @@ def test_a_whole_block_of_a_pool_can_be_allocated_and_none_of_another() -> None:
 
     assert inside(block, "10.0.0.0/26")
     for number in range(5):
-        other = answer(world, "h2", AllocateBlock(f"b{number}", 26, None, 5_000))
+        other = refusal(world, "h2", AllocateBlock(f"b{number}", 26, None, 5_000), NoSpaceError)
         assert isinstance(other, NoSpaceError) or not inside(leased(other), "10.0.0.0/25")
 
 
@@ -140,7 +137,7 @@ def test_requests_for_other_addresses_do_not_drain_a_pool() -> None:
     world = planned(pods=Pool("10.0.0.0/25"))
     before = owned_of_pool(world, "h1")
     count = 0
-    while isinstance(answer(world, "h1", Allocate(f"c{count}", None, 5_000)), Leased):
+    while isinstance(answer_or_refusal(world, "h1", Allocate(f"c{count}", None, 5_000)), Leased):
         count += 1
 
     assert count == 127, "all others of the range"
@@ -151,10 +148,7 @@ def test_requests_for_other_addresses_do_not_drain_a_pool() -> None:
 def test_a_pool_that_is_not_there_is_named() -> None:
     world = planned(pods=PODS)
 
-    refused = answer(world, "h1", pool_request("c1", "pots"))
-
-    assert isinstance(refused, NotFoundError)
-    assert "there is no pool 'pots'" in refused.message
+    refusal(world, "h1", pool_request("c1", "pots"), NotFoundError, "there is no pool 'pots'")
 
 
 def test_leases_stay_whatever_becomes_of_their_pool() -> None:
@@ -164,7 +158,7 @@ def test_leases_stay_whatever_becomes_of_their_pool() -> None:
     world.run_for(RETURNED_MS)
 
     assert leased(answer(world, "h1", pool_request("c1"))) == lease
-    assert not isinstance(answer(world, "h1", Release("c1")), Exception)
+    answer(world, "h1", Release("c1"))
 
 
 def test_a_host_that_has_just_joined_waits_until_it_knows_the_pools() -> None:
@@ -213,8 +207,12 @@ def test_a_part_of_a_subnet_that_lies_in_a_pool_is_refused_and_drains_nothing() 
     world = planned(pods=Pool("10.0.0.0/25"))
     whole, before = Pool("10.0.0.0/24").subnet, owned_of_pool(world, "h1")
 
-    refused = answer(world, "h1", Allocate("c1", whole, 5_000, span=Pool("10.0.0.64/26").subnet.range))
+    refusal(
+        world,
+        "h1",
+        Allocate("c1", whole, 5_000, span=Pool("10.0.0.64/26").subnet.range),
+        OutOfRangeError,
+        "belong to pools: name one with --pool, such as pods",
+    )
 
-    assert isinstance(refused, OutOfRangeError)
-    assert "belong to pools: name one with --pool, such as pods" in refused.message
     assert owned_of_pool(world, "h1") == before

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.solo import ME, Solo
-from support.worlds import answer, world_of
+from support.verbs import answer, refusal, restart, warnings
+from support.worlds import world_of
 
 from ringipam.api.cluster import Apply, ShowPlan
-from ringipam.api.views import ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.gossip.roster import POSITIONS
@@ -45,20 +45,12 @@ def changed(world: World, host: str, **pools: Pool) -> dict[str, object]:
     return done
 
 
-def warnings(world: World, host: str) -> str:
-    status = answer(world, host, ShowStatus())
-    assert isinstance(status, dict)
-    return " ".join(map(str, status["warnings"]))  # type: ignore[call-overload]
-
-
 def test_a_plan_is_the_same_everywhere_a_moment_later_and_after_a_restart() -> None:
     world = world_of()
 
     changed(world, "h1", pods=PODS)
     world.run_for(1_000)
-    world.crash("h3")
-    world.restart("h3")
-    world.run_for(2_000)
+    restart(world, "h3", run_ms=2_000)
 
     assert len(plans(world)) == 1
     assert "pods" in plans(world).pop()
@@ -103,10 +95,13 @@ def test_pools_that_two_operators_made_at_once_may_overlap_and_that_is_shown() -
 def test_a_pool_outside_of_the_ranges_is_refused() -> None:
     world = world_of(hosts=1, copies=0)
 
-    refused = answer(world, "h1", Apply(Plan({"pods": Pool("10.9.0.0/24")})))
-
-    assert isinstance(refused, OutOfRangeError)
-    assert "pool pods: 10.9.0.0/24 does not lie inside 10.0.0.0/24" in refused.message
+    refusal(
+        world,
+        "h1",
+        Apply(Plan({"pods": Pool("10.9.0.0/24")})),
+        OutOfRangeError,
+        "pool pods: 10.9.0.0/24 does not lie inside 10.0.0.0/24",
+    )
 
 
 def test_a_plan_is_not_replaced_by_one_that_is_based_on_an_older_one() -> None:
@@ -114,9 +109,8 @@ def test_a_plan_is_not_replaced_by_one_that_is_based_on_an_older_one() -> None:
     seen = str(changed(world, "h1", pods=PODS)["version"])
     changed(world, "h1", pods=PODS, other=OTHER)
 
-    refused = answer(world, "h1", Apply(Plan({}), based_on=seen))
+    refusal(world, "h1", Apply(Plan({}), based_on=seen), RequestError)
 
-    assert isinstance(refused, RequestError)
     assert "other" in plans(world).pop()
 
 

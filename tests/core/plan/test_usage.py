@@ -6,7 +6,8 @@ from collections import Counter
 from typing import Any
 
 import pytest
-from support.worlds import answer, with_old_host, world_of
+from support.verbs import answer, until
+from support.worlds import with_old_host, world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
@@ -25,7 +26,7 @@ RANGE, DB = "10.0.0.0/16", Pool("10.0.200.0/24")
 
 def with_pool(world: World | None = None, pool: Pool = DB) -> World:
     world = world or world_of(hosts=3, address_range=RANGE)
-    assert isinstance(answer(world, "h1", Apply(Plan({"db": pool}))), dict)
+    answer(world, "h1", Apply(Plan({"db": pool})))
     world.run_for(5_000)
     return world
 
@@ -230,7 +231,7 @@ def test_requests_at_the_same_time_share_one_round() -> None:
     sent = watch_messages(world)
 
     requests = [world.ask("h1", ShowUsage()) for _ in range(10)]
-    assert world.run_until(lambda: not any(request.open for request in requests), 1_000)
+    until(world, lambda: not any(request.open for request in requests), 1_000)
     usage(world)
 
     assert (sent[UsageQuery], sent[UsageFound]) == (2, 2)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, cut_off
 from support.solo import Solo, ip
+from support.verbs import answer, cut_off
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from support.holders import allocate_all, answer, lease_for
+from support.holders import allocate_all, lease_for
 from support.solo import ip
 from support.two_rings import give_up, two_rings
+from support.verbs import answer, refusal
 from support.worlds import SOON_MS, leases_on, world_of
 
 from ringipam.api.cluster import RemovePeers, Resolve
-from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.request import Verb
+from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
@@ -62,7 +64,7 @@ def test_a_forgotten_container_keeps_both_of_its_addresses() -> None:
 def test_a_forgotten_block_in_conflict_outlives_the_removal_of_the_old_peer() -> None:
     world, [block], peer = issued_twice([BLOCK], [Allocate("new", None, 5_000)])
 
-    assert isinstance(answer(world, "h1", RemovePeers((peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((peer,), 10_000, off=True))
     world.run_for(40_000)
 
     assert not {*map(address_text, range(*block.span))} & allocate_all(world, *world.hosts).keys()
@@ -79,7 +81,7 @@ def block_taken_over(*, is_released: bool) -> World:
     if is_released:
         answer(world, "h2", Release("stays"))
     world.network.cut_between(["h2"], sorted(world.hosts.keys() - {"h2"}))
-    assert isinstance(answer(world, "h5", Resolve(*block.range, take=True)), dict)
+    answer(world, "h5", Resolve(*block.range, take=True))
     world.run_for(60_000)
     return world
 
@@ -87,12 +89,12 @@ def block_taken_over(*, is_released: bool) -> World:
 def test_s34_a_block_that_is_taken_over_issues_no_address_before_the_other_host_was_heard() -> None:
     world = block_taken_over(is_released=False)
     inside = ClaimAddress("new", ip("10.0.0.13"), 30, 5_000, is_new=True)
-    assert not isinstance(answer(world, "h5", inside), Leased)
+    refusal(world, "h5", inside, RequestTimeoutError)
 
     world.network.mend_all()
     world.run_for(90_000)
 
-    assert not isinstance(answer(world, "h5", inside), Leased), "it still has the address"
+    refusal(world, "h5", inside, RequestTimeoutError)  # it still has the address
 
 
 def test_a_block_that_is_taken_over_issues_its_addresses_once_the_other_host_has_not_objected() -> None:
@@ -116,15 +118,15 @@ def test_s34_a_block_that_is_taken_over_also_waits_for_a_host_that_only_its_form
     world.restart("h2")
     world.run_for(20_000)
     give_up(world)
-    assert isinstance(answer(world, "h1", RemovePeers((old,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((old,), 10_000, off=True))
     world.run_for(20_000)
     assert world.owner_of("10.0.0.13") == "h1"
     world.crash("h2")
 
-    assert isinstance(answer(world, "h5", Resolve(*block.range, take=True)), dict)
+    answer(world, "h5", Resolve(*block.range, take=True))
     world.run_for(90_000)
 
-    assert not isinstance(answer(world, "h5", ClaimAddress("new", address, 30, 5_000, is_new=True)), Leased)
+    refusal(world, "h5", ClaimAddress("new", address, 30, 5_000, is_new=True), RequestTimeoutError)
 
 
 def test_a_block_is_not_taken_over_while_a_user_has_an_address_in_it() -> None:
@@ -134,4 +136,4 @@ def test_a_block_is_not_taken_over_while_a_user_has_an_address_in_it() -> None:
     give_up(world)
     world.run_for(20_000)
 
-    assert "user:ann and net both have" in str(answer(world, "h5", Resolve(*user.span, take=True)))
+    refusal(world, "h5", Resolve(*user.span, take=True), RequestError, "user:ann and net both have")

@@ -6,15 +6,17 @@ from dataclasses import replace
 
 import pytest
 from support.blocks import lost, put_back
-from support.holders import allocate_all, answer, in_doubt, leased
+from support.holders import allocate_all, in_doubt, leased
 from support.partial_replicas import parted_replicas
 from support.reboots import claim, on_h2, rebooted, remove
+from support.verbs import answer, refusal, restart, submit
 from support.worlds import copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Reconcile, Release
 from ringipam.api.views import ShowStatus
 from ringipam.core import keys
+from ringipam.errors import NotFoundError, RequestError
 from ringipam.model.address import parse_address
 from ringipam.model.lease import STATIC, VIA
 from sim.world.cluster import World
@@ -56,9 +58,7 @@ def test_lost_claims_come_back_after_a_restart_and_only_once() -> None:
     world = world_of(3)
     former, _ = rebooted(world)
     for step in (lambda: remove(world, "h1", former), lambda: answer(world, "h2", Release("printer")), lambda: None):
-        world.crash("h2")
-        world.restart("h2")
-        world.run_for(10_000)
+        restart(world, "h2", run_ms=10_000)
         step()
 
     assert sorted(leases_on(world, "h2")) == ["net", "vm"]
@@ -125,8 +125,7 @@ def test_a_holder_that_has_asked_again_goes_on_to_get_its_new_addresses() -> Non
     remove(world, "h2", former)
 
     assert [(one.id, one.span) for one in on_h2(world)] == [(one.id, one.span) for one in (*made, *new)]
-    world.crash("h2")
-    world.restart("h2")
+    restart(world, "h2")
     assert [leased(answer(world, "h2", verb)) for verb in verbs] == new
 
 
@@ -198,7 +197,7 @@ def test_resolve_tells_the_host_that_keeps_such_an_address_to_take_it() -> None:
     answer(world, "h3", Release("old"))
     span = on_h2(world)[0].span
 
-    assert "add --take" in str(answer(world, "h2", Resolve(*span)))
+    refusal(world, "h2", Resolve(*span), NotFoundError, "add --take")
     answer(world, "h2", Resolve(*span, take=True))
     answer(world, "h1", Resolve(*span))
     world.run_for(90_000)
@@ -209,7 +208,7 @@ def test_resolve_tells_the_host_that_keeps_such_an_address_to_take_it() -> None:
 @pytest.mark.parametrize("after_ms", [5, 10, 20, 30])
 def test_a_restart_during_the_removal_drops_no_contested_claim(after_ms: int) -> None:
     world, peers = contested()
-    world.ask("h1", RemovePeers(peers, 20_000, off=True))
+    submit(world, "h1", RemovePeers(peers, 20_000, off=True))
     world.run_for(after_ms)
 
     world.crash("h2")
@@ -229,9 +228,9 @@ def test_an_aborted_removal_does_not_forget_which_replica_was_read() -> None:
     world.run_for(20_000)
     former, _ = rebooted(world, before=lambda world: answer(world, "h2", Release("printer")))
     world.crash(awaited := "h4" if late == "h5" else "h5")
-    world.ask("h1", RemovePeers((former,), 8_000, off=True, force=True))
+    submit(world, "h1", RemovePeers((former,), 8_000, off=True, force=True))
     world.run_for(100)
-    world.ask("h2", ClaimAddress("granted", parse_address("10.0.0.20"), 24, 5_000))
+    submit(world, "h2", ClaimAddress("granted", parse_address("10.0.0.20"), 24, 5_000))
     world.run_for(300)
 
     world.crash("h1")
@@ -349,7 +348,7 @@ def test_a_late_replica_does_not_undo_its_release_in_that_conflict() -> None:
     world.restart(late)
     world.run_for(30_000)
 
-    assert "no addresses for vm" in str(answer(world, "h2", Release("vm")))
+    refusal(world, "h2", Release("vm"), NotFoundError, "no addresses for vm")
 
 
 def test_a_claim_from_after_the_snapshot_does_not_come_back_after_a_release() -> None:
@@ -445,7 +444,7 @@ def test_of_two_former_peers_the_later_holder_gets_an_address() -> None:
 def test_a_host_with_lost_claims_leaves_only_if_it_is_told_to_drop_them() -> None:
     world = world_of(3)
     former, _ = rebooted(world)
-    assert "still gets net (" in str(answer(world, "h2", Leave(60_000)))
+    refusal(world, "h2", Leave(60_000), RequestError, "still gets net (")
     request = world.ask("h2", Leave(60_000, drop_leases=True))
     world.run_for(2_000)
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
+from support.verbs import answer, refusal
 from support.worlds import copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.api.views import ShowConflicts
+from ringipam.errors import NotReadyError
 from ringipam.model.lease import Lease
 from sim.world.cluster import World
 
@@ -50,7 +52,7 @@ def rejoined(later: str, *, fenced_ms: int = 15_000, has_ended: bool = False, de
 def test_the_old_holder_does_not_get_the_address_again(fenced_ms: int, dead: int) -> None:
     world, _ = rejoined("printer", fenced_ms=fenced_ms, dead=dead)
 
-    assert "in doubt" in str(answer(world, "h2", Allocate("old", None, 5_000)))
+    refusal(world, "h2", Allocate("old", None, 5_000), NotReadyError, "in doubt")
     assert "printer" in str(answer(world, "h2", ShowConflicts()))
 
 
@@ -83,7 +85,7 @@ def test_a_clone_does_not_take_the_claim_of_its_running_original() -> None:
         world.run_for(15_000)
         world.restart(name)
     world.run_for(15_000)
-    assert isinstance(answer(world, "clone", Rejoin()), dict)
+    answer(world, "clone", Rejoin())
     world.run_for(90_000)
     world.crash("h2")
     world.run_for(15_000)

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 from support.disks import Data, start_with
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
+from support.verbs import answer, answer_or_refusal, refusal, restart, submit, until
 from support.worlds import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Leave, RemovePeers
@@ -15,7 +16,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowConflicts
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.members import Standing
-from ringipam.errors import NotReadyError
+from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError
 from ringipam.model.lease import VIA, Lease, gateway_id
 from sim.world.cluster import World
 
@@ -35,7 +36,7 @@ def test_a_restored_lease_is_in_doubt_once_the_former_peer_has_run_again(after_m
     start_with(world, second)
     world.run_for(after_ms)
 
-    assert isinstance(answer(world, "h2", Allocate("web", None, 5_000)), NotReadyError)
+    refusal(world, "h2", Allocate("web", None, 5_000), NotReadyError)
     assert in_doubt(world, "h2") == [str(web.address)]
     assert f"{first.peer} has run again" in answer(world, "h2", ShowConflicts())["conflicts"][0]["advice"]
 
@@ -50,7 +51,7 @@ def test_the_removal_of_the_former_peer_ends_that_doubt() -> None:
     start_with(world, second)
     world.run_for(10_000)
 
-    assert isinstance(answer(world, "h2", RemovePeers((first.peer,), 20_000, off=True)), dict)
+    answer(world, "h2", RemovePeers((first.peer,), 20_000, off=True))
 
     assert leased(answer(world, "h2", Allocate("web", None, 5_000))) == web
 
@@ -63,8 +64,7 @@ def test_a_restart_alone_brings_no_doubt(is_cut_off: bool) -> None:
     world.run_for(10_000)
     if is_cut_off:
         world.network.cut_between(["h2"], ["h1", "h3", "h4"])
-    world.crash("h2")
-    world.restart("h2")
+    restart(world, "h2")
 
     assert leased(answer(world, "h2", Allocate("web", None, 3_500))) == web
 
@@ -96,7 +96,7 @@ def test_a_directory_that_turns_up_first_gets_the_leases_of_the_peer_in_between(
 
     start_with(world, first, down_ms)
 
-    assert not isinstance(answer(world, asker, ClaimAddress("db", web.at, 24, 15_000)), Leased)
+    refusal(world, asker, ClaimAddress("db", web.at, 24, 15_000), InUseError)
     assert allocate(world, "h2", ["web"]) == [web]
 
 
@@ -105,7 +105,7 @@ def test_a_lease_that_is_back_is_no_conflict_with_what_the_peer_in_between_has_t
     (web,) = allocate(world, "h2", ["web"])
     first = start_with(world, None)
     for _ in range(20):
-        world.ask("h2", LookAround(kept=frozenset([web.at])))
+        submit(world, "h2", LookAround(kept=frozenset([web.at])))
         world.run_for(1_000)
 
     start_with(world, first)
@@ -140,10 +140,9 @@ def test_another_restart_does_not_shorten_the_wait_for_the_peer_in_between(after
     start_with(world, first)
     world.run_for(after_ms)
 
-    world.crash("h2")
-    world.restart("h2")
+    restart(world, "h2")
 
-    assert not isinstance(answer(world, "h2", ClaimAddress("db", web.at, 24, 15_000)), Leased)
+    refusal(world, "h2", ClaimAddress("db", web.at, 24, 15_000), InUseError)
 
 
 @pytest.mark.parametrize("is_claimed", [False, True])
@@ -154,7 +153,7 @@ def test_a_claim_of_the_peer_in_between_outlives_a_reboot_unlike_a_container(is_
 
     start_with(world, first, 20_000, boot="next")
 
-    assert isinstance(answer(world, "h2", ClaimAddress("db", web.at, 24, 15_000)), Leased) is not is_claimed
+    assert isinstance(answer_or_refusal(world, "h2", ClaimAddress("db", web.at, 24, 15_000)), Leased) is not is_claimed
 
 
 def test_of_two_gateways_a_network_gets_the_one_on_its_bridge() -> None:
@@ -217,7 +216,7 @@ def test_the_replica_on_a_leaving_member_stays_current(hosts: int) -> None:
     allocate(world, "h2", ["web"])
     world.run_for(3_000)
     world.crash(f"h{hosts}")  # the leave waits for it
-    answer(world, "h1", Leave(3_000, drop_leases=True))
+    refusal(world, "h1", Leave(3_000, drop_leases=True), RequestTimeoutError, "keeps trying")
     world.run_for(20_000)
     answer(world, "h2", Release("web"))
     allocate(world, "h2", ["db"])
@@ -233,9 +232,9 @@ def test_the_replica_on_a_leaving_member_stays_current(hosts: int) -> None:
 def test_no_user_gets_an_address_while_the_only_other_member_is_leaving_and_away() -> None:
     world = world_of(hosts=2, checked=False)
     members, leaver = world.hosts["h1"].peer.state.members, world.hosts["h2"].settings.peer
-    world.ask("h2", Leave(3_000))
-    assert world.run_until(lambda: members.standing(leaver) is Standing.LEAVING, 3_000, 1)
+    submit(world, "h2", Leave(3_000))
+    until(world, lambda: members.standing(leaver) is Standing.LEAVING, 3_000, 1)
     world.crash("h2")
     world.run_for(20_000)
 
-    assert "h2 cannot be reached" in str(answer(world, "h1", Allocate("user:ann", None, 5_000)))
+    refusal(world, "h1", Allocate("user:ann", None, 5_000), NotReadyError, "h2 cannot be reached")

@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 import trio
 from support.blocks import lost, put_back
-from support.holders import allocate_all, answer, in_doubt
+from support.holders import allocate_all, in_doubt
 from support.reboots import on_h2, rebooted, remove
+from support.verbs import answer_or_refusal, refusal
 from support.worlds import world_of
 
 from ringipam.api.leases import ClaimAddress
@@ -21,7 +22,7 @@ from sim.world.cluster import World
 
 def driver_on_h2(world: World) -> Driver:
     async def ask(verb):
-        if isinstance(found := answer(world, "h2", verb), Exception):
+        if isinstance(found := answer_or_refusal(world, "h2", verb), Exception):
             raise found
         return found
 
@@ -53,7 +54,7 @@ def test_nobody_else_gets_the_block_or_a_gateway(accident, remover: str) -> None
 
     assert on_h2(world) == made
     world.run_for(60_000)
-    assert isinstance(answer(world, "h3", ClaimAddress("other", made[-1].at, 24, 5_000)), InUseError)
+    refusal(world, "h3", ClaimAddress("other", made[-1].at, 24, 5_000), InUseError)
     issued = list(map(parse_address, allocate_all(world, "h3")))
     assert issued
     assert not [at for at in issued for lease in made if at in lease.span]

@@ -8,9 +8,9 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from support.holders import allocate_all, answer, leased
+from support.holders import allocate_all, leased
 from support.late_replicas import DISKS, assert_kept, lose
-from support.restarts import restart
+from support.verbs import answer, refusal, restart, submit, until
 from support.worlds import SOON_MS, allocate, copies_of, lease_of, leases_on, world_of
 
 from ringipam.api.cluster import Leave, Rejoin, RemovePeers
@@ -19,6 +19,7 @@ from ringipam.api.request import Verb
 from ringipam.core.durable import Replica, Stored
 from ringipam.core.recovery.replicas import Replicas
 from ringipam.core.wire.members import Introduce
+from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.model.address import parse_address
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS
 from ringipam.model.lease import TICKET, VIA, Lease
@@ -77,18 +78,18 @@ def test_a_removal_that_waits_for_the_end_of_a_partition_frees_no_address_of_a_l
 def test_a_removal_that_runs_out_of_time_says_whom_the_host_still_asks() -> None:
     world, former, _ = lost_while_parted("empty")
 
-    refusal = answer(world, "h1", RemovePeers((former,), 5_000, off=True))
+    error = refusal(world, "h1", RemovePeers((former,), 5_000, off=True), RequestTimeoutError)
 
-    assert "still asks h3 for the leases that it has lost" in str(refusal)
+    assert "still asks h3 for the leases that it has lost" in str(error)
 
 
 @DISKS
 def test_the_search_goes_on_after_a_restart_and_if_no_replica_was_found_at_first(disk: str) -> None:
     world, _, _ = lost_while_parted(disk, copied_early=False)
     if disk == "old":
-        assert isinstance(answer(world, "h2", Rejoin()), dict)
+        answer(world, "h2", Rejoin())
         world.run_for(5_000)
-    restart(world, "h2")
+    restart(world, "h2", run_ms=3_000)
 
     world.network.mend_all()
     world.run_for(15_000)
@@ -183,7 +184,7 @@ def test_a_replica_that_was_changed_before_it_was_compared_is_the_newest_after_a
     allocate(world, "h2", ["late"])
     world.run_for(15_000)
     world.crash("h2")
-    restart(world, "h3")
+    restart(world, "h3", run_ms=3_000)
     world.network.mend_all()
     world.run_for(10_000)
 
@@ -220,7 +221,8 @@ def test_a_replica_that_the_old_disk_has_written_hides_no_other_one(first: str) 
     world.network.cut_between(["h3"], ["h4"])
     lose(world, "old", earlier)
     for name in [*["brief"] * 30, "new"]:
-        answer(world, "h2", Release("brief"))
+        if "brief" in leases_on(world, "h2"):
+            answer(world, "h2", Release("brief"))
         leased(answer(world, "h2", ClaimAddress(name, late.at + 2, 27, 5_000)))
     world.run_for(6_000)
     world.crash("h2")
@@ -230,7 +232,7 @@ def test_a_replica_that_the_old_disk_has_written_hides_no_other_one(first: str) 
     if "h1" in first:
         world.network.cut_between(["h1"], ["h2"])  # or else it would confirm the disk once more
     world.restart("h2")
-    assert world.run_until(lambda: bool(host.fenced), 20_000)
+    until(world, lambda: bool(host.fenced), 20_000)
     if "h1" in first:
         world.network.mend_all()
         world.network.cut_between(["h3"], ["h1", "h2", "h4"])
@@ -242,7 +244,7 @@ def test_a_replica_that_the_old_disk_has_written_hides_no_other_one(first: str) 
 def test_the_search_ends_although_the_host_makes_no_copies_any_more() -> None:
     world, _, late = lost_while_parted("empty")
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, copies=0)
-    restart(world, "h2")
+    restart(world, "h2", run_ms=3_000)
 
     assert_kept(world, late)
 
@@ -263,9 +265,9 @@ def test_the_search_goes_on_if_a_host_with_an_old_disk_rejoins_while_it_waits_fo
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
     world.went_back(host, earlier, "its disk was put back")
     world.restart("h2")
-    assert world.run_until(lambda: bool(host.fenced), 5_000)
+    until(world, lambda: bool(host.fenced), 5_000)
 
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    answer(world, "h2", Rejoin())
 
     assert_kept(world, late)
 
@@ -315,7 +317,7 @@ def test_leases_that_were_fetched_but_not_stored_are_sought_after_a_rejoin() -> 
     assert host.fenced
 
     world.network.unsaid = frozenset()
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    answer(world, "h2", Rejoin())
 
     assert_kept(world, late)
 
@@ -327,7 +329,7 @@ def test_a_member_that_never_returns_does_not_prevent_the_removal(force: bool) -
     targets = (former,) if force else (former, world.hosts["h3"].settings.peer)
     world.crash("h3")
 
-    assert isinstance(answer(world, "h1", RemovePeers(targets, 10_000, off=True, force=force)), dict)
+    answer(world, "h1", RemovePeers(targets, 10_000, off=True, force=force))
 
     world.run_for(5_000)
     assert world.owner_of(str(early.address)) == "h2"
@@ -353,7 +355,7 @@ def test_a_host_that_has_joined_on_the_other_side_of_a_partition_is_asked_too() 
     world.run_for(20_000)
 
     assert leases_on(world, "h2") == {"late"}
-    assert isinstance(answer(world, "h1", RemovePeers((former,), 15_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((former,), 15_000, off=True))
 
 
 def lost_among_strangers() -> tuple[World, str, Lease]:
@@ -383,19 +385,19 @@ def test_a_former_peer_is_sought_although_no_member_in_reach_knew_it() -> None:
 
 def test_a_host_that_is_leaving_waits_for_the_release_of_a_lease_that_has_come_back() -> None:
     world, former, late = lost_among_strangers()
-    answer(world, "h5", Leave(3_000))
+    refusal(world, "h5", Leave(3_000), RequestTimeoutError)  # it goes on leaving
     world.network.mend_all()
     world.run_for(20_000)
     assert leases_on(world, "h5") == {"late"}
 
-    world.ask("h1", RemovePeers((former,), 30_000, off=True))
+    submit(world, "h1", RemovePeers((former,), 30_000, off=True))
     if world.run_until(lambda: bool(world.hosts["h5"].fenced), 10_000):
         world.crash("h5")  # it has left, and says to stop its daemon
     world.run_for(35_000)
 
     assert str(late.address) not in allocate_all(world, "h1", "h2", "h3")
-    assert "the release of late" in str(answer(world, "h5", Leave(3_000)))
-    assert isinstance(answer(world, "h5", Leave(10_000, drop_leases=True)), dict)
+    refusal(world, "h5", Leave(3_000), RequestTimeoutError, "the release of late")
+    answer(world, "h5", Leave(10_000, drop_leases=True))
 
 
 def test_a_replica_that_has_missed_a_claim_and_a_new_lease_learns_both() -> None:
@@ -448,7 +450,7 @@ def test_cni_does_not_reap_a_lease_that_was_asked_for_again_according_to_a_late_
     if since != "nothing":
         add("/third")
     if since == "an ADD and a restart":
-        restart(world, "h2")
+        restart(world, "h2", run_ms=3_000)
 
     world.network.mend_all()
     world.run_for(15_000)
@@ -463,18 +465,18 @@ def test_cni_does_not_reap_a_lease_that_was_asked_for_again_according_to_a_late_
 def test_a_host_does_not_begin_to_leave_while_a_late_replica_may_show_a_container(disk: str) -> None:
     world, former, late = lost_while_parted(disk)
     answer(world, "h2", Release("early"))
-    refusal = answer(world, "h2", Leave(3_000))
+    error = refusal(world, "h2", Leave(3_000), NotReadyError)
     world.network.mend_all()
     world.run_for(15_000)
     assert leases_on(world, "h2") == {"late"}
 
-    assert isinstance(answer(world, "h1", RemovePeers((former,), 30_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((former,), 30_000, off=True))
     if world.run_until(lambda: bool(world.hosts["h2"].fenced), 10_000):
         world.crash("h2")  # it has left, and says to stop its daemon
     world.run_for(35_000)
 
     assert str(late.address) not in allocate_all(world, "h1", "h3", "h4")
-    assert "still asks h3" in str(refusal)
+    assert "still asks h3" in str(error)
 
 
 BUSY = pytest.mark.parametrize("busy", [20, 1], ids=["the replica has the later commit", "the disk has overtaken it"])
@@ -500,7 +502,7 @@ def asked_around_a_rollback(first: Verb, lost: Verb, since: Verb | None, busy: i
         allocate(world, "h2", ["brief"])
         answer(world, "h2", Release("brief"))
     if restarts:
-        restart(world, "h2")
+        restart(world, "h2", run_ms=3_000)
     world.network.mend_all()
     world.run_for(20_000)
     return world

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer
 from support.late_replicas import assert_kept, lose
-from support.restarts import restart
+from support.verbs import answer, restart
 from support.worlds import SOON_MS, allocate, world_of
 
 from ringipam.api.leases import Release
@@ -27,9 +26,9 @@ def test_a_late_replica_brings_back_a_lease_that_was_made_after_the_clock_was_se
     clock.set(world.loop.now, step_ms=-7_200_000)
     if between == "a restart":
         world.network.cut_between(["h1", "h4"], ["h2", "h3"])
-        restart(world, "h2")
+        restart(world, "h2", run_ms=3_000)
         answer(world, "h2", Release("early"))
-        restart(world, "h2")
+        restart(world, "h2", run_ms=3_000)
     else:
         lose(world, "empty", Stored())
         world.network.cut_between(["h1", "h4"], ["h2", "h3"])
@@ -48,7 +47,7 @@ def test_a_lease_of_an_earlier_peer_whose_clock_was_ahead_does_not_replace_that_
     clock = world.hosts["h2"].clock
     world.crash("h2")
     clock.set(world.loop.now, step_ms=7_200_000)
-    restart(world, "h2")
+    restart(world, "h2", run_ms=3_000)
     world.network.cut_between(["h1", "h4"], ["h2", "h3"])
     for step_ms, apart in (-7_200_000, ["h3"]), (0, ["h1", "h4"]):
         (last,) = allocate(world, "h2", ["web"])

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
 from support.late_replicas import lose
+from support.verbs import answer
 from support.worlds import leases_on, world_of
 
 from ringipam.api.leases import Allocate, ClaimAddress, Release

@@ -5,13 +5,15 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
 from support.late_replicas import lose
-from support.losses import backup_returns_after_a_lost_disk, lose_disk, reboot_without_data
+from support.losses import backup_returns_after_a_lost_disk, reboot_without_data
+from support.verbs import answer, lose_disk, submit
 from support.worlds import allocate, copies_of, leases_on, world_of
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leases, Release
 from ringipam.core.durable import Stored
+from ringipam.errors import NotFoundError, NotReadyError, RequestTimeoutError
 from ringipam.model.lease import DESCRIPTION
 from sim.world.cluster import World
 
@@ -32,14 +34,14 @@ def test_whatever_the_holders_of_the_replicas_do(seed: int) -> None:
             chance, other = rng.random(), world.hosts[rng.choice(["h1", "h3"])]
             if chance < 0.45:
                 ids.append(f"c{loss}-{step}")
-                world.ask("h2", Allocate(ids[-1], None, 2_000))
+                submit(world, "h2", Allocate(ids[-1], None, 2_000), may_fail=(NotReadyError, RequestTimeoutError))
             elif chance < 0.65 and ids:
-                world.ask("h2", Release(ids.pop(rng.randrange(len(ids)))))
+                submit(world, "h2", Release(ids.pop(rng.randrange(len(ids)))), may_fail=NotFoundError)
             else:
                 (world.crash if other.up else world.restart)(other.name)
             world.run_for(rng.choice([2, 20, 100, 300, 900, 3_000, 8_000]))
         needed |= copied(world)
-        lose_disk(world, rng.choice([1_000, 8_000, 20_000]))
+        lose_disk(world, "h2", down_ms=3_000, run_ms=rng.choice([1_000, 8_000, 20_000]))
 
     for name in (name for name, host in world.hosts.items() if not host.up):
         world.restart(name)
@@ -74,7 +76,7 @@ def test_the_first_peer_is_sought_although_a_member_that_has_just_started_takes_
     world.crash("h2")
     world.crash("h1")
     world.restart("h3")
-    lose_disk(world, 1_000)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=1_000)
     world.restart("h1")
     world.run_for(30_000)
 
@@ -103,9 +105,9 @@ def test_a_backup_that_is_put_back_keeps_no_lease_that_a_newer_replica_knows_to_
     world = world_of(3, checked=False)
     allocate(world, "h2", ["stays", "ends"])
     put_back = backup_returns_after_a_lost_disk(world)
-    world.ask("h2", Release("ends"))
+    submit(world, "h2", Release("ends"))
     world.run_for(5_000)
-    lose_disk(world, 20_000)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=20_000)
 
     put_back()
 
@@ -117,7 +119,7 @@ def test_a_backup_that_is_put_back_keeps_no_lease_whose_container_has_got_anothe
     allocate(world, "h2", ["stays", "web"])
     put_back = backup_returns_after_a_lost_disk(world)
     world.run_for(3_000)
-    lose_disk(world, 20_000)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=20_000)
     answer(world, "h2", Release("web"))
     (web,) = allocate(world, "h2", ["web"])
     world.run_for(5_000)
@@ -162,7 +164,7 @@ def test_a_replica_from_before_that_backup_brings_no_lease_back() -> None:
     put_back = backup_returns_after_a_lost_disk(world)
     allocate(world, "h2", ["last"])
     world.run_for(5_000)
-    lose_disk(world, 20_000)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=20_000)
     put_back()
 
     world.restart("h4")
@@ -184,12 +186,12 @@ def test_a_claim_comes_back_also_if_the_replica_of_an_earlier_peer_is_read_first
     set_other_clocks(7_200_000)
     (db,) = allocate(world, "h2", ["db"])
     world.run_for(5_000)
-    lose_disk(world, 20_000)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=20_000)
     set_other_clocks(-7_200_000)
     leased(answer(world, "h2", ClaimAddress("db", db.at, db.prefix_len, 5_000)))
     world.run_for(5_000)
 
-    lose_disk(world, 30_000)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=30_000)
 
     assert [lease.class_ for lease in world.hosts["h2"].disk.durable.leases.values()] == ["static"]
 

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 from support.lost_disks import OTHERS, user_forgotten
 from support.solo import Solo, granted, request
-from support.worlds import SOON_MS, allocate, answer, copies_of, filled, lease_of, leases_on, world_of
+from support.verbs import answer, lose_disk, restart, submit, until
+from support.worlds import SOON_MS, allocate, copies_of, filled, lease_of, leases_on, world_of
 
 from ringipam.api.cluster import Prime, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
@@ -26,9 +27,7 @@ def test_a_host_with_an_empty_disk_has_its_leases_again_and_nobody_else_gets_the
     world.run_for(SOON_MS)
     host = world.hosts["h2"]
 
-    world.crash("h2")
-    world.lose_disk(host, parse_init("observer", host.settings.dial))
-    world.restart("h2")
+    lose_disk(world, "h2")
     filled(world, "h1", "h3", "h4")
 
     assert {lease.address: lease.id for lease in host.disk.durable.leases.values()} == before
@@ -42,11 +41,8 @@ def test_a_host_with_an_empty_disk_gives_a_container_its_old_address_even_if_it_
     world = world_of()
     [before] = allocate(world, "h2", ["c1"])
     world.run_for(SOON_MS)
-    host = world.hosts["h2"]
 
-    world.crash("h2")
-    world.lose_disk(host, parse_init("observer", host.settings.dial))
-    world.restart("h2")
+    lose_disk(world, "h2")
     [again] = allocate(world, "h2", ["c1"])
 
     assert again == before
@@ -62,7 +58,7 @@ def test_each_container_owns_its_address_again_once_the_former_peer_is_removed()
     world.restart("h2")
     world.run_for(8_000)
 
-    assert isinstance(answer(world, "h3", RemovePeers((former,), 10_000, off=True)), dict)
+    answer(world, "h3", RemovePeers((former,), 10_000, off=True))
 
     assert allocate(world, "h2", [f"c{number}" for number in range(20)]) == before
     world.run_for(1_000)
@@ -241,13 +237,13 @@ def test_a_host_that_was_removed_by_mistake_owns_its_addresses_again_once_it_has
     for other in others:
         world.cut("h2", other)
     world.run_for(12_000)
-    assert isinstance(answer(world, "h3", RemovePeers((peer,), 10_000, off=True)), dict)
+    answer(world, "h3", RemovePeers((peer,), 10_000, off=True))
     for other in others:
         world.mend("h2", other)
     world.run_for(12_000)
     assert world.hosts["h2"].fenced
 
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    answer(world, "h2", Rejoin())
     world.run_for(15_000)
 
     assert allocate(world, "h2", [f"c{number}" for number in range(10)]) == before
@@ -257,14 +253,14 @@ def test_a_host_that_was_removed_by_mistake_owns_its_addresses_again_once_it_has
 def test_a_host_that_forms_a_ring_alone_asks_nobody_for_lost_leases() -> None:
     world = World(hosts=1, copies=2, init="consensus=1", checked=False)
     host, held = world.hosts["h1"], []
-    world.ask("h1", Prime(20_000))
+    submit(world, "h1", Prime(20_000))
 
     def has_ring() -> bool:
         if host.peer is not None and host.peer.cluster:
             held.append(host.peer.state.history.on_hold)
         return bool(held)
 
-    assert world.run_until(has_ring, 20_000)
+    until(world, has_ring, 20_000)
     assert not held[0], "`prime` returns while /readyz says that the disk was lost"
 
 
@@ -278,7 +274,7 @@ def test_restored_leases_are_not_shown_as_conflicts_while_the_new_peer_learns_th
     world.went_back(host, earlier, "its disk was put back")
     world.restart("h2")
 
-    world.run_until(lambda: host.peer and host.settings.peer != former and host.peer.cluster, 20_000)
+    until(world, lambda: host.peer and host.settings.peer != former and host.peer.cluster, 20_000)
 
     assert leases_on(world, "h2") == {"c1"}
     assert not host.peer.complete
@@ -297,8 +293,7 @@ def test_leases_that_have_outlived_a_reboot_are_restored_although_all_members_ha
     world.crash("h2")
     world.lose_disk(host, parse_init("observer", host.settings.dial))
     for name in OTHERS:
-        world.crash(name)
-        world.restart(name)
+        restart(world, name)
 
     world.restart("h2")
     world.run_for(30_000)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
 from support.late_replicas import lose
-from support.restarts import restart
+from support.verbs import answer, refusal, restart, until
 from support.worlds import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import RemovePeers
@@ -25,8 +25,8 @@ def lost_without_replicas_in_reach() -> World:
     _, ended = allocate(world, "h2", ["gone", "ended"])
     world.run_for(SOON_MS)
     world.network.cut_between(["h3"], ["h2", "h4"])
-    assert not isinstance(answer(world, "h2", Release("gone")), Exception)
-    assert not isinstance(answer(world, "h2", Release("ended")), Exception)
+    answer(world, "h2", Release("gone"))
+    answer(world, "h2", Release("ended"))
     leased(answer(world, "h2", ClaimAddress("next", ended.at, 27, 5_000)))
     world.run_for(SOON_MS)
     world.crash("h2")
@@ -47,16 +47,16 @@ def test_an_outdated_replica_adds_nothing_to_a_newer_one_that_also_came_late(res
     world = lost_without_replicas_in_reach()
     world.network.mend_all()
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
-    assert world.run_until(lambda: leases_on(world, "h2") == {"next"}, 60_000)
+    until(world, lambda: leases_on(world, "h2") == {"next"}, 60_000)
     if restarts:
-        restart(world, "h2")
+        restart(world, "h2", run_ms=3_000)
 
     world.network.mend_all()
     world.run_for(30_000)
 
     assert leases_on(world, "h2") == {"next"}
     assert not any(host.disk.durable.conflicts for host in world.hosts.values())
-    assert isinstance(answer(world, "h2", RemovePeers(tuple(world.lost_peers), 10_000, off=True)), dict)
+    answer(world, "h2", RemovePeers(tuple(world.lost_peers), 10_000, off=True))
 
 
 def test_an_outdated_replica_that_comes_first_leaves_a_conflict_and_no_free_address_in_use() -> None:
@@ -64,7 +64,7 @@ def test_an_outdated_replica_that_comes_first_leaves_a_conflict_and_no_free_addr
     world = lost_without_replicas_in_reach()
     world.network.mend_all()
     world.network.cut_between(["h4"], ["h1", "h2", "h3"])
-    assert world.run_until(lambda: leases_on(world, "h2") == {"gone", "ended"}, 60_000)
+    until(world, lambda: leases_on(world, "h2") == {"gone", "ended"}, 60_000)
 
     world.network.mend_all()
     world.run_for(30_000)
@@ -72,4 +72,4 @@ def test_an_outdated_replica_that_comes_first_leaves_a_conflict_and_no_free_addr
     [used] = (lease.at for lease in world.hosts["h2"].peer.leases.values() if lease.id == "ended")
     assert any(host.disk.durable.conflicts for host in world.hosts.values())
     for host in world.hosts:
-        assert isinstance(answer(world, host, ClaimAddress("third", used, 27, 5_000)), RingIpamError)
+        refusal(world, host, ClaimAddress("third", used, 27, 5_000), RingIpamError)

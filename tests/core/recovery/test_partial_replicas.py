@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from support.late_replicas import DISKS, lose
 from support.partial_replicas import parted_replicas
-from support.worlds import answer, copies_of, leases_on
+from support.verbs import answer
+from support.worlds import copies_of, leases_on
 
 from ringipam.api.leases import Release
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 from msgspec import structs
-from support.holders import allocate_all, answer, in_doubt, leased
-from support.restarts import restart
+from support.holders import allocate_all, in_doubt, leased
+from support.verbs import answer, lose_disk, refusal, restart, submit
 from support.worlds import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import AddRange, Connect, Rejoin, RemovePeers, Resolve
@@ -17,7 +17,7 @@ from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.core.identity.rejoin import AFTER_REJOIN
 from ringipam.core.wire.gossip import Ranges
-from ringipam.errors import NotReadyError
+from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.address import parse_address, parse_cidr, to_address
 from ringipam.model.attachment import BOOT
@@ -51,9 +51,7 @@ def put_back_and_cut_off(*, clock_ms: int, restarts: bool = False) -> tuple[Worl
     used = [str(forgotten.address), str(elsewhere.lease.address)]
     assert [str(lease.address) for lease in allocate(world, "h2", ["new-1", "new-2"])] == used
     if restarts:
-        world.crash("h2")
-        world.restart("h2")
-        world.run_for(5_000)
+        restart(world, "h2", run_ms=5_000)
     world.network.mend_all()
     world.run_for(20_000)
     return world, used
@@ -82,7 +80,7 @@ def test_a_clone_that_is_running_is_not_taken_for_a_former_self() -> None:
         world.cut(one, other)
     clone.start()
     for host in ("h2", "clone"):
-        world.ask(host, Allocate(f"on-{host}", None, 20_000))
+        submit(world, host, Allocate(f"on-{host}", None, 20_000))
     world.run_for(40_000)
 
     for host in ("h2", "clone"):
@@ -126,7 +124,7 @@ def test_a_disk_that_is_put_back_twice_gets_all_leases_back(removes: bool) -> No
         world.restart("h2")
         world.run_for(15_000)
         if removes and not number:
-            assert isinstance(answer(world, "h1", RemovePeers((former,), 10_000, off=True)), dict)
+            answer(world, "h1", RemovePeers((former,), 10_000, off=True))
             world.run_for(35_000)
 
     assert {"first", "after-0", "after-1"} <= leases_on(world, "h2")
@@ -176,7 +174,7 @@ def test_a_host_that_founded_a_second_ring_gets_its_leases_back_when_it_returns(
     world.network.mend_all()
     answer(world, "h2", Connect("h1:6783"))
     world.run_for(3_000)
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    answer(world, "h2", Rejoin())
     world.run_for(20_000)
 
     assert {"first", "second"} <= leases_on(world, "h2")
@@ -197,7 +195,7 @@ def test_of_two_hosts_with_one_name_none_is_taken_for_the_former_self_of_the_oth
     world.run_for(30_000)
 
     status = str(answer(world, "h1", ShowStatus()))
-    refused = str(answer(world, "h1", Release("user:bob")))
+    refused = str(refusal(world, "h1", Release("user:bob"), NotReadyError))
 
     assert "two hosts are called h2" in status
     assert "came back as" not in status
@@ -217,7 +215,10 @@ def test_advice_to_remove_an_old_peer_says_that_it_may_be_another_machine() -> N
     twin.start()
     world.run_for(20_000)
 
-    for advice in (str(answer(world, "h1", ShowStatus())), str(answer(world, "h1", Release("user:bob")))):
+    for advice in (
+        str(answer(world, "h1", ShowStatus())),
+        str(refusal(world, "h1", Release("user:bob"), NotReadyError)),
+    ):
         assert "came back as" in advice
         assert "Switch off any other machine called h3. Then" in advice
 
@@ -248,7 +249,7 @@ def test_of_two_containers_with_one_address_the_one_that_is_not_restarted_keeps_
     answer(world, "h2", Release(moves))
     moved = answer(world, "h2", Allocate(moves, None, 10_000))
     address = parse_address(forgotten)
-    assert isinstance(answer(world, "h2", Resolve(address, address + 1, take=True)), dict)
+    answer(world, "h2", Resolve(address, address + 1, take=True))
     world.run_for(65_000)
 
     assert isinstance(moved, Leased)
@@ -277,11 +278,11 @@ def test_after_a_lost_disk_and_a_reboot_addresses_can_be_claimed_again_once_the_
     world.run_for(30_000)
 
     claim = ClaimAddress("service", lease.at, 24, 10_000)
-    assert not isinstance(answer(world, "h2", claim), Leased), "the old peer may be another machine with this name"
+    refusal(world, "h2", claim, RequestTimeoutError)  # the old peer may be another machine with this name
     [old] = [
         peer for peer in world.hosts["h1"].disk.durable.members if peer.startswith("h2.") and peer != host.settings.peer
     ]
-    assert isinstance(answer(world, "h2", RemovePeers((old,), 10_000, off=True)), dict)
+    answer(world, "h2", RemovePeers((old,), 10_000, off=True))
     asked = [world.ask("h2", verb) for verb in (claim, AllocateBlock("network", 28, block.lease.block, 60_000))]
     world.run_for(35_000)
     again = [request.answer for request in asked]
@@ -307,14 +308,11 @@ def test_a_lease_in_conflict_with_a_user_is_restored() -> None:
     leased(answer(world, "h2", ClaimAddress("c", address, 24, 5_000)))
     world.network.mend_all()
     world.run_for(40_000)
-    assert isinstance(answer(world, "h2", RemovePeers((former,), 10_000, off=True)), dict)
+    answer(world, "h2", RemovePeers((former,), 10_000, off=True))
     world.run_for(10_000)
     assert "c" in leases_on(world, "h2")
     assert in_doubt(world, "h2") == ["10.0.0.70"]
-    world.crash("h2")
-    world.lose_disk(host, parse_init("observer", ()))
-    world.restart("h2")
-    world.run_for(20_000)
+    lose_disk(world, "h2", run_ms=20_000)
 
     assert "c" in leases_on(world, "h2"), "the copies have it, and c is running"
 
@@ -335,7 +333,7 @@ def test_a_host_back_from_a_second_ring_finds_both_holders_though_its_clock_was_
     world.network.mend_all()
     answer(world, "h1", Connect("h2:6783"))
     world.run_for(3_000)
-    assert isinstance(answer(world, "h1", Rejoin()), dict)
+    answer(world, "h1", Rejoin())
     world.run_for(30_000)
 
     assert str(old.address) in in_doubt(world, "h1"), "old and new both use it"
@@ -453,7 +451,7 @@ def test_a_lease_of_an_old_disk_stays_if_its_holder_was_told_it_again() -> None:
     go_back(world, earlier)
 
     assert allocate(world, "h2", ["db"]) == [lease]
-    restart(world, "h2")
+    restart(world, "h2", run_ms=3_000)
 
     assert "db" in recovered(world)
 
@@ -475,11 +473,11 @@ def test_an_old_disk_that_waits_to_be_verified_takes_no_address_of_a_range_that_
     world, _ = small_world()
     host = world.hosts["h2"]
     earlier, host.settings = host.disk.read(), replace(host.settings, verify=True)
-    assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.1.0.0/24"), 10_000)), dict)
+    answer(world, "h1", AddRange(parse_cidr("10.1.0.0/24"), 10_000))
     leased(answer(world, "h1", ClaimAddress("first", ROUTED.address, 24, 10_000)))
     go_back(world, earlier)
 
-    assert isinstance(answer(world, "h2", ROUTED), NotReadyError)
+    refusal(world, "h2", ROUTED, NotReadyError)
 
 
 def test_a_lease_is_restored_although_the_old_disk_says_that_its_address_was_given_away() -> None:
@@ -505,7 +503,7 @@ def test_a_removed_host_with_an_old_disk_says_at_its_rejoin_that_containers_may_
     allocate(world, "h2", ["forgotten"])
     go_back(world, earlier)
     world.run_for(12_000)
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h2"].settings.peer,), 10_000, off=True))
     world.run_for(SOON_MS)
     world.network.mend_all()
     world.run_for(12_000)
@@ -540,7 +538,7 @@ def test_a_lease_stays_that_a_slow_clock_has_numbered_below_those_of_the_old_dis
     work(world)
     go_back(world, earlier, clock_ms=-HOUR_MS)
     answer(world, "h2", Release("db"))
-    restart(world, "h2")
+    restart(world, "h2", run_ms=3_000)
 
     allocate(world, "h2", ["new"])
 
@@ -577,8 +575,7 @@ def test_a_lease_of_an_old_disk_names_the_boot_of_its_last_add_also_while_a_memb
     snapshots = []
     for boot in "earlier", "present":
         snapshots.append(host.disk.read())
-        world.crash("h2")
-        world.restart("h2")
+        restart(world, "h2")
         leased(answer(world, "h2", Allocate("pod", None, 5_000, labels={VIA: "cni", BOOT: boot}, same=(VIA,))))
         world.run_for(3_000)
     world.crash("h2")

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.worlds import SOON_MS, allocate, answer, copies_of, leases_on, world_of
+from support.verbs import answer, refusal, restart, submit
+from support.worlds import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.host import Farewell
@@ -16,6 +17,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.wire.leases import CopyLeases
 from ringipam.core.wire.links import Envelope
+from ringipam.errors import NotFoundError, RequestError
 from sim.world.cluster import World
 
 
@@ -142,18 +144,14 @@ def test_after_a_cut_only_the_differences_are_sent() -> None:
 def test_more_leases_than_one_message_holds_are_all_copied() -> None:
     world = world_of(hosts=3, address_range="10.0.0.0/16", checked=False)
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, copies=0)
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(3_000)
+    restart(world, "h2", run_ms=3_000)
     for number in range(9_000):
-        world.ask("h2", Allocate(f"c{number}", None, 20_000))
+        submit(world, "h2", Allocate(f"c{number}", None, 20_000))
     world.run_for(10_000)
     assert len(leases_on(world, "h2")) == 9_000
 
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, copies=2)
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(10_000)
+    restart(world, "h2", run_ms=10_000)
 
     assert [len(found) for found in copies_of(world, "h2").values()] == [9_000, 9_000]
 
@@ -199,10 +197,10 @@ def test_a_removal_says_what_is_known_of_the_host_and_ends_its_copies() -> None:
     [known] = plan["hosts"]
     assert (known["peer"], known["leases"]) == (peer, 2)
     assert 10 <= known["last_heard_s"] <= 20
-    refusal = answer(world, "h3", RemovePeers((peer,), 5_000))
-    assert "takes about 2 addresses from the containers" in str(refusal)
+    error = refusal(world, "h3", RemovePeers((peer,), 5_000), RequestError)
+    assert "takes about 2 addresses from the containers" in str(error)
 
-    assert isinstance(answer(world, "h3", RemovePeers((peer,), 5_000, off=True)), dict)
+    answer(world, "h3", RemovePeers((peer,), 5_000, off=True))
     world.run_for(5_000)
     assert copies_of(world, "h2") == {}
 
@@ -215,11 +213,13 @@ def test_after_any_history_the_copies_are_equal_to_the_leases(seed: int) -> None
         host = f"h{rng.between(1, 3)}"
         drawn = rng.below(100)
         if drawn < 55:
-            world.ask(host, Allocate(f"c{number}", None, 5_000))
+            if world.hosts[host].up:
+                submit(world, host, Allocate(f"c{number}", None, 5_000))
         elif drawn < 90:
             held = sorted(leases_on(world, host))
-            if held:
-                world.ask(host, Release(rng.pick(held)))
+            holder = rng.pick(held) if held else ""
+            if holder and world.hosts[host].up:
+                submit(world, host, Release(holder), may_fail=NotFoundError)
         elif drawn < 93:
             world.crash(host)
             world.loop.after(rng.between(1, 3_000), world.restart, host)
@@ -241,9 +241,9 @@ def test_a_lease_that_ends_just_after_it_was_copied_disappears_from_the_copy() -
     world.restart("h1")
 
     for number in range(60):  # one of them is copied when h2 compares what h1 has
-        world.ask("h2", Allocate(f"c{number}", None, 5_000))
+        submit(world, "h2", Allocate(f"c{number}", None, 5_000))
         world.run_for(50)
-        world.ask("h2", Release(f"c{number}"))
+        submit(world, "h2", Release(f"c{number}"))
     world.run_for(SOON_MS)
 
     assert copies_of(world, "h2")["h1"] == leases_on(world, "h2")
@@ -296,8 +296,7 @@ def test_a_host_that_stops_copies_its_latest_leases_first() -> None:
 def test_a_host_that_stops_right_after_its_start_compares_and_copies_first() -> None:
     """The first messages after a start only compare the replica."""
     world = world_of()
-    world.crash("h2")
-    world.restart("h2")
+    restart(world, "h2")
     allocate(world, "h2", ["latest"])
 
     answer(world, "h2", Farewell())
@@ -314,7 +313,7 @@ def test_a_host_that_stops_does_not_wait_for_the_answer_to_a_lost_copy() -> None
     allocate(world, "h2", ["latest"])
     world.run_for(1_000)
 
-    world.ask("h2", Farewell())
+    submit(world, "h2", Farewell())
     world.run_for(200)
 
     assert list(copies_of(world, "h2").values()) == [{"latest"}] * 2

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
 from support.late_replicas import lose
+from support.verbs import answer, restart, until
 from support.worlds import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.host import Farewell
@@ -150,7 +151,9 @@ def test_a_host_that_stops_soon_after_its_start_copies_its_last_lease(seed: int)
     allocate(world, "h2", ["last"])
 
     farewell = world.ask("h2", Farewell())
-    world.run_until(lambda: not farewell.open, 1_000)
+    for _ in range(1_000):  # a daemon that stops waits a second at most
+        if farewell.open:
+            world.run_for(1)
     world.crash("h2")
     world.run_for(200)
 
@@ -164,7 +167,7 @@ def test_a_replica_shows_a_rollback_before_its_holder_has_heard_the_position(see
     world.run_for(5_000)
     earlier = world.hosts["h2"].disk.read()
     leased(answer(world, "h2", ClaimAddress("forgotten", parse_address("10.0.0.200"), 24, 5_000)))
-    assert world.run_until(lambda: "forgotten" in copies_of(world, "h2")["h1"], 2_000)
+    until(world, lambda: "forgotten" in copies_of(world, "h2")["h1"], 2_000)
     for name in ("h1", "h2"):
         world.crash(name)
     world.restart("h1")
@@ -177,9 +180,7 @@ def test_a_replica_shows_a_rollback_before_its_holder_has_heard_the_position(see
 def test_s12_a_member_keeps_the_position_of_the_earlier_process_while_its_objection_cannot_arrive() -> None:
     """The old disk has overtaken that position, and h2 has restarted. Relays lose what is meant for it."""
     world = old_disk_beside_h3(0, 2)
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(10_000)
+    restart(world, "h2", run_ms=10_000)
     world.cut("h1", "h2")
     lost = world.network._lost
 

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import pytest
 from support.conflicts import conflict
-from support.holders import allocate_all, answer, cut_off, in_doubt, leased
+from support.holders import allocate_all, in_doubt, leased
 from support.interruptions import about_to_announce, removed_unannounced, small_world
+from support.verbs import answer, answer_or_refusal, cut_off, refusal, restart, submit, until
 
 from ringipam.api.cluster import AddRange, Apply, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.views import Why
 from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
-from ringipam.errors import FencedError, NotReadyError, RingIpamError
+from ringipam.errors import FencedError, NotReadyError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.lease import Lease
@@ -47,7 +48,7 @@ def test_a_takeover_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) 
 
     world.restart("h1")
 
-    assert not isinstance(answer(world, "h1", ClaimAddress("other", address, 27, 5_000)), Leased)
+    refusal(world, "h1", ClaimAddress("other", address, 27, 5_000), RequestTimeoutError)
 
 
 def grant_before_h1_returns(world: World, donor: str) -> Lease:
@@ -68,7 +69,7 @@ def test_what_a_removed_host_was_granted_since_is_in_doubt_after_the_removal_of_
     world.crash(dead)
     world.run_for(15_000)
 
-    assert isinstance(answer(world, "h2", RemovePeers((world.hosts[dead].settings.peer,), 30_000, off=True)), dict)
+    answer(world, "h2", RemovePeers((world.hosts[dead].settings.peer,), 30_000, off=True))
     world.run_for(40_000)
 
     assert str(granted.address) not in allocate_all(world, "h2")
@@ -100,7 +101,7 @@ def test_a_host_that_is_joining_then_has_to_ask_again() -> None:
     world.crash("h1")
     world.add_host("h5", "observer", ["h2", "h4"])
     world.restart("h5")
-    world.run_until(lambda: len(world.hosts["h5"].peer.state.members.others()) > 1, 3_000)
+    until(world, lambda: len(world.hosts["h5"].peer.state.members.others()) > 1, 3_000)
     world.cut("h5", "h4")
     gateway = world.ask("h5", CheckGateway(granted.at))  # this waits for h4
     world.run_for(100)
@@ -120,7 +121,7 @@ def test_a_grant_to_a_removed_host_is_not_issued_if_the_coordinator_was_removed_
     def remove(host: str) -> None:
         world.run_for(15_000)
         removal = RemovePeers((world.hosts[host].settings.peer,), 30_000, off=True, force=not starts_first)
-        assert isinstance(answer(world, "h2", removal), dict)
+        answer(world, "h2", removal)
 
     if starts_first:
         world.restart("h3")
@@ -143,11 +144,11 @@ def test_a_grant_to_a_removed_host_is_not_issued_if_only_gossip_has_told_of_the_
     world.restart("h3")
     world.run_for(30_000)
     granted = grant_before_h1_returns(world, "h4")
-    world.run_until(lambda: world.hosts["h2"].peer.state.members.gone(world.hosts["h3"].settings.peer), 10_000)
+    until(world, lambda: world.hosts["h2"].peer.state.members.gone(world.hosts["h3"].settings.peer), 10_000)
     world.crash("h1")
     world.run_for(15_000)
 
-    assert isinstance(answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 30_000, off=True)), dict)
+    answer(world, "h2", RemovePeers((world.hosts["h1"].settings.peer,), 30_000, off=True))
     world.run_for(40_000)
 
     assert str(granted.address) not in allocate_all(world, "h2")
@@ -163,16 +164,15 @@ def test_a_coordinator_that_comes_back_cut_off_issues_nothing_of_it_until_it_hea
     cut_off(world, "h1")
     world.restart("h1")
     world.run_for(40_000)
-    world.crash("h1")
-    world.restart("h1")
+    restart(world, "h1")
     claim = ClaimAddress("other", lease.at, 27, 5_000)
 
-    assert not isinstance(answer(world, "h1", claim), Leased)
+    refusal(world, "h1", claim, RequestTimeoutError)
     leased(answer(world, "h1", Allocate("of-its-own", None, 5_000)))
 
     world.network.mend_all()
     world.run_for(15_000)
-    assert isinstance(answer(world, "h1", claim), Leased) != has_run
+    assert isinstance(answer_or_refusal(world, "h1", claim), Leased) != has_run
 
 
 def withholding(*, is_removed: bool = False) -> tuple[World, ClaimAddress]:
@@ -194,7 +194,7 @@ def test_a_member_that_has_removed_the_coordinator_does_not_let_it_issue_that() 
 
     world.network.mend_all()
 
-    assert isinstance(answer(world, "h1", claim), FencedError)
+    refusal(world, "h1", claim, FencedError)
 
 
 def test_a_host_that_has_joined_since_does_not_let_a_removed_coordinator_issue_its_takeover() -> None:
@@ -204,17 +204,14 @@ def test_a_host_that_has_joined_since_does_not_let_a_removed_coordinator_issue_i
 
     newcomer.start()
 
-    assert not isinstance(answer(world, "h1", claim), Leased)
+    refusal(world, "h1", claim, RequestTimeoutError, limit_ms=40_000)
     assert newcomer.settings.peer in world.hosts["h1"].peer.state.members
 
 
 def test_a_withheld_address_becomes_no_new_gateway() -> None:
     world, claim = withholding()
 
-    refusal = answer(world, "h1", CheckGateway(claim.address))
-
-    assert isinstance(refusal, NotReadyError)
-    assert "may be in use: see `ringipam status` on h1" in refusal.message
+    refusal(world, "h1", CheckGateway(claim.address), NotReadyError, "may be in use: see `ringipam status` on h1")
 
 
 def test_why_does_not_call_a_withheld_address_free() -> None:
@@ -233,13 +230,13 @@ def test_why_on_other_hosts_does_not_call_a_withheld_address_free_once_its_owner
 
 def test_a_member_that_has_missed_the_outcome_of_a_new_range_takes_no_new_gateway_in_it() -> None:
     world, new = small_world(3), parse_cidr("10.0.0.32/27")
-    world.ask("h1", AddRange(new, 20_000))
-    assert world.run_until(lambda: new in world.hosts["h1"].peer.state.ranges.all, 5_000)
+    submit(world, "h1", AddRange(new, 20_000))
+    until(world, lambda: new in world.hosts["h1"].peer.state.ranges.all, 5_000)
     cut_off(world, "h2")
     world.run_for(60_000)
     address = leased(answer(world, "h1", Allocate("c", new, 5_000))).at
 
-    assert "h1 or h3 may own the gateway" in answer(world, "h2", CheckGateway(address)).message
+    refusal(world, "h2", CheckGateway(address), NotReadyError, "h1 or h3 may own the gateway")
     assert "being added" in answer(world, "h2", Why(address))["free"]
     assert isinstance(answer(world, "h2", CheckGateway(new.range.end + 1)), GatewayAllowed)
 
@@ -289,7 +286,7 @@ def test_the_doubt_about_a_takeover_ends_like_any_other() -> None:
     world.run_for(10_000)
     answer(world, "h1", RemovePeers((former,), 20_000, off=True))  # it was granted addresses meanwhile
 
-    assert isinstance(answer(world, "h1", Resolve(*world.address_range.range)), dict)
+    answer(world, "h1", Resolve(*world.address_range.range))
     world.run_for(60_000)
 
     assert len(allocate_all(world, "h1")) == 29
@@ -320,12 +317,11 @@ def test_an_address_that_was_taken_on_both_sides_of_a_partition_is_issued_on_nei
 
 def test_a_take_just_after_a_start_waits_too() -> None:
     world, address = conflict()
-    world.crash("h1")
-    world.restart("h1")
+    restart(world, "h1")
     world.cut("h1", "h3")
     world.cut("h1", "h4")
     world.run_for(1_000)
-    world.run_until(lambda: not world.hosts["h1"].peer.state.history.on_hold, 5_000)
+    until(world, lambda: not world.hosts["h1"].peer.state.history.on_hold, 5_000)
 
     assert answer(world, "h1", Resolve(address, address + 1, take=True))["waits_for"] == ["h2"]
 
@@ -348,7 +344,7 @@ def test_a_host_leaves_only_once_the_others_have_its_plan(hosts: int) -> None:
         world.network.drop_next(kind)
     answer(world, "h1", Apply(PRINTERS))
     leaving = world.ask("h1", Leave(30_000, drop_leases=True))
-    world.run_until(lambda: not leaving.open, 30_000)
+    until(world, lambda: not leaving.open, 30_000)
     world.crash("h1")
 
     assert isinstance(leaving.answer, dict)
@@ -361,7 +357,7 @@ def test_a_leaving_host_does_not_wait_for_the_changes_that_others_made_to_the_pl
         world.network.drop_next(kind)
     answer(world, "h2", Apply(PRINTERS))
 
-    assert isinstance(answer(world, "h3", Leave(2_000)), dict)
+    answer(world, "h3", Leave(2_000))
 
 
 def test_apply_names_the_hosts_that_may_know_another_plan() -> None:
@@ -397,7 +393,7 @@ def test_an_interrupted_detach_is_not_repeated_after_a_later_attach(removes: boo
     world.run_for(20_000)
 
     assert list(world.hosts["h1"].peer.state.register.at(address).used_by) == ["m1"]
-    assert isinstance(answer(world, "h1", Release("user:ann")), RingIpamError)
+    refusal(world, "h1", Release("user:ann"), RequestError)
 
 
 @pytest.mark.parametrize("host", ["h2", "h3"])
@@ -423,7 +419,7 @@ def test_a_late_detach_does_not_undo_a_later_attach() -> None:
     world = small_world()
     address = attached(world)
     world.network.clog("h2", "h1", world.loop.now + 2_000)
-    world.ask("h2", AssociateMachine("m1", address, on=False))
+    submit(world, "h2", AssociateMachine("m1", address, on=False))
     world.run_for(200)
     world.hosts["h2"].paused_until = world.loop.now + 60_000
 
@@ -438,7 +434,7 @@ def test_a_host_that_was_removed_while_it_was_leaving_stops_that() -> None:
     cut_off(world, "h3")
     leaving = world.ask("h3", Leave(90_000))
     world.run_for(15_000)
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 20_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 20_000, off=True))
 
     world.network.mend_all()
     world.run_for(15_000)
@@ -456,4 +452,4 @@ def test_a_removal_does_not_go_on_with_the_force_of_an_interrupted_one() -> None
     world.run_for(200)
     world.cancel(forced)
 
-    assert "could not be removed" in str(answer(world, "h1", RemovePeers(target, 10_000, off=True)))
+    refusal(world, "h1", RemovePeers(target, 10_000, off=True), RequestTimeoutError, "could not be removed")

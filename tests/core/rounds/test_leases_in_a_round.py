@@ -5,14 +5,16 @@ from __future__ import annotations
 from itertools import product
 
 import pytest
-from support.absences import lose_disk, remove
-from support.holders import allocate_all, answer, cut_off, in_doubt, lease_for
+from support.absences import remove
+from support.holders import allocate_all, in_doubt, lease_for
 from support.solo import ip
 from support.two_rings import give_up, two_rings
-from support.worlds import world_of
+from support.verbs import answer, cut_off, lose_disk, until
+from support.worlds import SOON_MS, world_of
 
 from ringipam.api.cluster import AddRange, Connect, Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.errors import NoSpaceError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.address import parse_cidr
 from ringipam.model.lease import TICKET
@@ -25,7 +27,7 @@ def test_a_removal_leaves_a_host_a_leased_address_whose_grant_arrives_late() -> 
     answer(world, "h5", Connect("h1:6783"))
     world.run_for(3_000)
     answer(world, "h5", Rejoin())
-    assert world.run_until(lambda: world.owner_of("10.0.0.5") == "h5", 20_000)
+    until(world, lambda: world.owner_of("10.0.0.5") == "h5", 20_000)
     for one, other in product(("h1", "h2"), ("h3", "h5")):
         world.cut(one, other)
     world.run_for(2_000)
@@ -34,7 +36,7 @@ def test_a_removal_leaves_a_host_a_leased_address_whose_grant_arrives_late() -> 
     removal = world.ask("h3", RemovePeers((world.hosts["h1"].settings.peer,), 60_000, off=True))
     world.run_for(6_500)
     world.network.mend_all()
-    assert world.run_until(lambda: not removal.open, 30_000)
+    until(world, lambda: not removal.open, 30_000)
     assert isinstance(removal.answer, dict)
 
     cut_off(world, "h5")
@@ -56,7 +58,7 @@ def test_a_removal_that_is_refused_hides_no_free_address(is_refused: bool) -> No
     world.run_for(100)
     world.network.mend_all()
     if is_refused:
-        assert world.run_until(lambda: not removal.open, 10_000)
+        until(world, lambda: not removal.open, 10_000)
         assert not world.hosts["h1"].disk.durable.pledges
 
     for number in range(29):
@@ -73,7 +75,8 @@ def test_a_removal_that_finds_two_holders_of_an_address_lets_nobody_issue_it(
     (address,) = {
         str(lease_for(world, host, Allocate(f"first-on-{host}", None, 5_000)).address) for host in ("h1", "h4")
     }
-    lose_disk(world, "h1")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h1", down_ms=3_000, run_ms=15_000)
     give_up(world)
 
     remove(world, remover, former)
@@ -115,10 +118,13 @@ def test_a_host_with_too_many_leases_for_a_message_issues_no_address_of_another_
         lease_for(world, host, routed if is_routed else claimed)
     world.network.slow(single, "h1", 100)
 
-    assert isinstance(answer(world, "h1", AddRange(network, 9_000)), dict)
+    answer(world, "h1", AddRange(network, 9_000))
     world.crash(single)
     world.run_for(45_000)
-    answers = [answer(world, many, Allocate(f"new-{number}", network, 5_000)) for number in range(network.size)]
+    answers = [
+        answer(world, many, Allocate(f"new-{number}", network, 5_000), may_fail=NoSpaceError)
+        for number in range(network.size)
+    ]
 
     issued = {one.lease.at - network.start for one in answers if isinstance(one, Leased)}
     assert issued == {*range(1, 15)} - {2, 5, 9}
@@ -133,7 +139,8 @@ def test_a_user_among_too_many_leases_for_a_message_is_in_no_conflict_after_a_re
     for holder in ("before", "user:bob", "after"):
         lease_for(world, "h2", Allocate(holder, None, 5_000))
     former = world.hosts["h2"].settings.peer
-    lose_disk(world, "h2")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=15_000)
 
     remove(world, "h1", former)
     world.run_for(30_000)
@@ -147,13 +154,16 @@ def test_an_address_that_two_hosts_lease_by_routes_is_in_conflict_in_a_new_range
     world, network = world_of(checked=False), parse_cidr("10.60.0.0/29")
     for host in stale, running:
         lease_for(world, host, RecordLease("", f"on-{host}", network.start + 2, 29, "container", {TICKET: host}))
-    assert isinstance(answer(world, "h1", AddRange(network, 9_000)), dict)
+    answer(world, "h1", AddRange(network, 9_000))
     world.crash(running)
 
     answer(world, stale, Release(f"on-{stale}"))
 
     world.run_for(45_000)
-    answers = [answer(world, stale, Allocate(f"new-{number}", network, 5_000)) for number in range(network.size)]
+    answers = [
+        answer(world, stale, Allocate(f"new-{number}", network, 5_000), may_fail=NoSpaceError)
+        for number in range(network.size)
+    ]
     assert {one.lease.at - network.start for one in answers if isinstance(one, Leased)} == {1, 3, 4, 5, 6}
 
 
@@ -163,7 +173,7 @@ def test_an_address_rests_that_its_host_has_released_before_it_heard_of_the_new_
     world.network.slow("h1", "h2", 500)
     for other in "h3", "h4":
         world.cut("h2", other)
-    assert isinstance(answer(world, "h1", AddRange(network, 9_000)), dict)
+    answer(world, "h1", AddRange(network, 9_000))
     assert network not in world.hosts["h2"].peer.ranges
 
     answer(world, "h2", Release("web"))

@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
 from support.solo import ME, Solo, claim, ip, request
+from support.verbs import answer, refusal, submit
 
 from ringipam.api.cluster import Leave, Prime, RemovePeers
 from ringipam.api.leases import Allocate, Leases
@@ -91,7 +92,7 @@ def test_a_leaver_gives_all_to_its_heirs_and_goes_when_they_have_it() -> None:
 def test_s11_a_leaver_gives_nothing_away_before_every_member_has_promised_to_grant_it_no_more() -> None:
     """Otherwise a member could grant it a range, and the grant would arrive at a peer that is gone."""
     solo = owner()
-    solo.ask(GO)
+    solo.submit(GO)
 
     confirm(solo, A)
     solo.wait(5_000)
@@ -103,7 +104,7 @@ def test_s11_a_leaver_gives_nothing_away_before_every_member_has_promised_to_gra
 
 def test_s11_a_grant_that_was_on_its_way_reaches_the_leaver_before_it_goes_and_is_passed_on() -> None:
     solo = member()
-    solo.ask(GO)
+    solo.submit(GO)
 
     confirm(solo, A)
     confirm(solo, B, entry(HALF, ME, B, 2))
@@ -136,7 +137,7 @@ def test_s11_a_leaver_is_not_gone_before_its_heirs_have_its_ranges_durably_and_s
 
 def test_s11_what_was_given_is_told_again_until_the_heir_confirms_it_also_after_a_restart() -> None:
     solo = owner(A)
-    solo.ask(GO)
+    solo.submit(GO)
     confirm(solo, A)
 
     solo.restart()
@@ -150,7 +151,7 @@ def test_s11_what_was_given_is_told_again_until_the_heir_confirms_it_also_after_
 def test_s11_leaving_is_durable_before_anybody_is_told_and_goes_on_after_a_restart() -> None:
     solo = owner(A)
 
-    solo.ask(GO)
+    solo.submit(GO)
     assert isinstance(solo.effects[0], Persist)
     assert PutMember(ME, "me:6783", Standing.LEAVING) in solo.effects[0].changes
     solo.restart()
@@ -165,7 +166,7 @@ def test_s11_leaving_is_durable_before_anybody_is_told_and_goes_on_after_a_resta
 def test_s11_an_answer_to_a_former_process_confirms_nothing() -> None:
     """The answer was sent to a former process of the leaver, about another grant, and was delayed by a relay."""
     solo = owner(A)
-    solo.ask(GO)
+    solo.submit(GO)
     confirm(solo, A)
     late = asked(solo, A)
     solo.restart()
@@ -180,7 +181,7 @@ def test_s11_an_answer_to_a_former_process_confirms_nothing() -> None:
 
 def test_s11_only_who_is_willing_becomes_an_heir() -> None:
     solo = owner()
-    solo.ask(GO)
+    solo.submit(GO)
 
     confirm(solo, A, willing=False)
     confirm(solo, B)
@@ -203,7 +204,7 @@ def test_s11_with_no_heir_at_all_a_leaver_stays_and_says_so() -> None:
 
 def test_s11_members_that_only_another_member_knows_are_asked_too() -> None:
     solo = owner(A)
-    solo.ask(GO)
+    solo.submit(GO)
 
     solo.receive(A, LeaveConfirmed(asked(solo, A), (), True, (B,)))
     solo.wait(5_000)
@@ -214,10 +215,10 @@ def test_s11_members_that_only_another_member_knows_are_asked_too() -> None:
 
 def test_a_leaver_issues_and_grants_nothing_and_asks_for_nothing() -> None:
     solo = owner(A)
-    solo.ask(GO)
+    solo.submit(GO)
 
-    assert isinstance(solo.answer(Allocate("c1", None, 5_000)), NotReadyError)
-    assert isinstance(solo.answer(RemovePeers(("a",), 5_000, off=True)), NotReadyError)
+    solo.refusal(Allocate("c1", None, 5_000), NotReadyError)
+    solo.refusal(RemovePeers(("a",), 5_000, off=True), NotReadyError)
 
 
 def test_whoever_waits_for_an_address_is_told_at_once_that_the_host_leaves() -> None:
@@ -225,7 +226,7 @@ def test_whoever_waits_for_an_address_is_told_at_once_that_the_host_leaves() -> 
     solo.receive(A, request(1, solo, exact="10.0.0.5"))
     waiting = solo.ask(claim("web", "10.0.0.5", 28, timeout_ms=60_000))
 
-    solo.ask(GO)
+    solo.submit(GO)
 
     assert isinstance(solo.answers[waiting], NotReadyError)
 
@@ -234,11 +235,9 @@ def test_leases_keep_a_host_unless_they_are_dropped() -> None:
     solo = owner(A)
     lease = solo.allocate("web")
 
-    error = solo.answer(GO)
-    assert isinstance(error, RequestError)
-    assert f"web ({lease.address})" in error.message
+    solo.refusal(GO, RequestError, f"web ({lease.address})")
     assert ME not in solo.stored.members
-    solo.ask(Leave(20_000, drop_leases=True))
+    solo.submit(Leave(20_000, drop_leases=True))
 
     assert solo.stored.leases == {}
     assert standing(solo) is Standing.LEAVING
@@ -248,36 +247,36 @@ def test_the_gateways_of_container_networks_do_not_keep_a_host() -> None:
     solo = owner(A)
     solo.allocate(gateway_id(solo.settings.ranges[0]))
 
-    solo.ask(GO)
+    solo.submit(GO)
 
     assert solo.stored.leases == {}
 
 
 def test_a_host_that_is_alone_does_not_leave() -> None:
-    assert isinstance(Solo().answer(GO), RequestError)
+    Solo().refusal(GO, RequestError)
 
 
 def test_s11_a_coordinator_finishes_or_aborts_before_it_leaves() -> None:
     solo = owner(A, B)
     solo.receive(A, Members((Member(B, "b:6783", 9, Health.DEAD, ()),), ()))
     solo.unlink(B)
-    solo.ask(RemovePeers(("b",), 20_000, off=True))
+    solo.submit(RemovePeers(("b",), 20_000, off=True))
 
-    assert "a removal is under way" in str(solo.answer(GO))
+    solo.refusal(GO, RequestError, "a removal is under way")
 
 
 def test_a_host_whose_addresses_are_in_doubt_does_not_leave() -> None:
     solo = owner(A)
     solo.receive(A, Rumour(1, (entry(HALF, A, A, 9),), ()))
 
-    assert "ringipam conflicts" in str(solo.answer(GO))
+    solo.refusal(GO, RequestError, "ringipam conflicts")
 
 
 def test_a_fenced_host_has_nothing_to_give() -> None:
     solo = owner(A)
     solo.receive(A, Members((Member(ME, "me:6783", 50, Health.DEAD, (), Standing.REMOVED),), ()))
 
-    assert isinstance(solo.answer(GO), FencedError)
+    solo.refusal(GO, FencedError)
 
 
 # ── the other members ────────────────────────────────────────────────────────────────────────────
@@ -336,7 +335,7 @@ def test_s11_an_heir_has_the_gifts_in_the_record_before_its_word() -> None:
 
 def test_s11_of_two_leavers_neither_becomes_the_others_heir() -> None:
     solo = member()
-    solo.ask(GO)
+    solo.submit(GO)
 
     assert not farewell(solo.receive(B, leaving())).willing
 
@@ -382,7 +381,7 @@ def test_s11_who_has_promised_the_removal_of_the_leaver_consents_when_that_is_ov
 
 def test_s11_a_leaver_that_is_bound_to_a_removal_goes_when_that_is_over() -> None:
     solo = owner()
-    solo.ask(GO)
+    solo.submit(GO)
     solo.receive(A, AskRemoval(1, ("x.00000000000f",), False, ALL.start, ALL.end, (), b"", 0))
     for _ in range(3):
         for peer in (A, B):
@@ -420,12 +419,12 @@ def test_s11_a_leave_that_a_crash_interrupts_anywhere_is_completed(who: str) -> 
     crash."""
     for effects in range(60):
         world = World(hosts=3, checked=False)
-        world.ask("h1", Prime(60_000))
+        submit(world, "h1", Prime(60_000))
         world.run_for(5_000)
         lease = world.ask("h2", Allocate("web", None, 5_000))
         world.run_for(1_000)
         world.hosts[who].crash_in = effects
-        world.ask("h1", Leave(60_000))
+        submit(world, "h1", Leave(60_000))
         world.run_for(3_000)
         crashed = not world.hosts[who].up
         world.restart(who)
@@ -450,7 +449,7 @@ def test_a_host_that_is_removed_after_it_has_left_still_says_that_it_has_left() 
     world = World(checked=False)
     answer(world, "h1", Allocate("c1", None, 5_000))
     world.run_for(3_000)
-    assert isinstance(answer(world, "h2", GO), dict)
+    answer(world, "h2", GO)
     left = world.hosts["h2"].peer.state.members
 
     left.learn([left.me._replace(standing=Standing.REMOVED)], world.hosts["h1"].settings.peer)
@@ -463,9 +462,9 @@ def test_a_host_with_pods_names_them_and_advises_against_dropping_their_leases()
     labels = {"ringipam.pod": "agent-x2x7k", "ringipam.namespace": "logs"}
     lease = leased(answer(world, "h3", Allocate("ab" * 32, None, 20_000, labels=labels)))
 
-    refusal = str(answer(world, "h3", GO))
+    error = str(refusal(world, "h3", GO, RequestError))
 
-    assert refusal.startswith(f"1 lease is held here: pod logs/agent-x2x7k ({lease.address}); ")
-    assert "never use --drop-leases" in refusal
-    assert "switch it off, and run `ringipam remove-peer h3 --off`" in refusal
-    assert lease.id not in refusal
+    assert error.startswith(f"1 lease is held here: pod logs/agent-x2x7k ({lease.address}); ")
+    assert "never use --drop-leases" in error
+    assert "switch it off, and run `ringipam remove-peer h3 --off`" in error
+    assert lease.id not in error

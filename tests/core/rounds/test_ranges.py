@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 from support.solo import ME, Solo
+from support.verbs import answer, answer_or_refusal, refusal, submit
 
 from ringipam.api.cluster import AddRange, Connect, Leave, Rejoin, RemovePeers
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, ClaimAddress, Leased, Release
-from ringipam.api.request import Verb
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Rumour
@@ -19,7 +19,7 @@ from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
 from ringipam.core.wire.space import Grant, Rest, SpaceRequest
 from ringipam.errors import NoSpaceError, RequestError, RequestTimeoutError
 from ringipam.model.address import Cidr, parse_cidr
-from sim.world.cluster import Request, World
+from sim.world.cluster import World
 
 NEW = parse_cidr("10.1.0.0/24")
 V6 = parse_cidr("fd00::/64")
@@ -34,10 +34,11 @@ def ring_of(hosts: int, **more: Any) -> World:
     return world
 
 
-def ask(world: World, host: str, verb: Verb, ms: int = 6_000) -> Request:
-    request = world.ask(host, verb)
-    world.run_for(ms)
-    return request
+def add_unless_it_is_there(world: World, host: str) -> None:
+    """An interrupted command may have added the range."""
+    found = answer_or_refusal(world, host, AddRange(NEW, 5_000), 6_000)
+    assert isinstance(found, dict) or "10.1.0.0/24 is already a range" in str(found)
+    world.run_for(6_000)
 
 
 def test_every_host_allocates_from_a_range_within_five_seconds_after_it_was_added() -> None:
@@ -57,14 +58,12 @@ def test_no_range_is_added_while_a_member_is_down_and_the_error_names_it() -> No
     world = ring_of(3)
     world.crash("h3")
 
-    refused = ask(world, "h1", AddRange(NEW, 5_000))
+    error = refusal(world, "h1", AddRange(NEW, 5_000), RequestTimeoutError, "h3 has been unreachable", 6_000)
 
-    assert isinstance(refused.answer, RequestTimeoutError)
-    assert "h3 has been unreachable" in refused.answer.message
-    assert "remove the members that are off for good" in refused.answer.message
+    assert "remove the members that are off for good" in error.message
     world.restart("h3")
     world.run_for(5_000)
-    assert isinstance(ask(world, "h1", AddRange(NEW, 5_000)).answer, dict)
+    answer(world, "h1", AddRange(NEW, 5_000), limit_ms=6_000)
 
 
 def test_of_two_operators_who_add_a_range_at_once_one_wins_and_the_other_is_told_why() -> None:
@@ -95,7 +94,7 @@ def test_two_sides_of_a_partition_cannot_both_add_a_range() -> None:
 
 def test_a_coordinator_that_dies_must_be_removed_before_the_range_is_added_again() -> None:
     world = ring_of(3)
-    world.ask("h1", AddRange(NEW, 5_000))
+    submit(world, "h1", AddRange(NEW, 5_000))
     while (peer := world.hosts["h1"].peer) is not None and NEW not in peer.ranges:
         world.run_for(1)
     world.crash("h1")
@@ -103,28 +102,25 @@ def test_a_coordinator_that_dies_must_be_removed_before_the_range_is_added_again
     known = [host.peer is not None and NEW in host.peer.ranges for host in world.members() if host.up]
 
     if not any(known):
-        again = ask(world, "h2", AddRange(NEW, 5_000))
-        assert isinstance(again.answer, RequestTimeoutError)
-        assert "h1 has been unreachable" in again.answer.message
-    removed = ask(world, "h2", RemovePeers(("h1",), 8_000, off=True), 10_000)
-    assert isinstance(removed.answer, dict), removed.answer
-    again = ask(world, "h2", AddRange(NEW, 5_000))
-    assert isinstance(again.answer, dict) or "10.1.0.0/24 is already a range" in str(again.answer)
+        refusal(world, "h2", AddRange(NEW, 5_000), RequestTimeoutError, "h1 has been unreachable", 6_000)
+    answer(world, "h2", RemovePeers(("h1",), 8_000, off=True), limit_ms=10_000)
+    world.run_for(10_000)
+    add_unless_it_is_there(world, "h2")
     world.run_for(40_000)
-    assert isinstance(ask(world, "h3", Allocate("web", NEW, 5_000)).answer, Leased)
+    answer(world, "h3", Allocate("web", NEW, 5_000), limit_ms=6_000)
 
 
 def test_an_address_that_was_claimed_outside_of_the_ranges_is_issued_to_nobody_when_a_range_is_added_there() -> None:
     world = ring_of(3, checked=False)  # the checkers do not allow claims outside the ranges, which Weave's clients make
     for host, last in (("h1", 1), ("h2", 2)):
         claim = ClaimAddress(f"stray-{host}", NEW.start + last, 24, 5_000, outside=True)
-        assert isinstance(ask(world, host, claim).answer, Leased)
+        answer(world, host, claim, limit_ms=6_000)
+        world.run_for(6_000)
 
-    assert isinstance(ask(world, "h1", AddRange(NEW, 5_000)).answer, dict)
-    asked = [ask(world, host, Allocate("web", NEW, 4_000)) for host in world.hosts]
+    answer(world, "h1", AddRange(NEW, 5_000), limit_ms=6_000)
+    world.run_for(6_000)
+    leases = [answer(world, host, Allocate("web", NEW, 4_000)).lease.at - NEW.start for host in world.hosts]
 
-    leases = [request.answer.lease.at - NEW.start for request in asked if isinstance(request.answer, Leased)]
-    assert len(leases) == 3
     assert not {1, 2}.intersection(leases)
 
 
@@ -132,23 +128,23 @@ def test_an_address_that_was_claimed_outside_of_the_ranges_is_issued_to_nobody_w
 def test_a_range_that_is_there_is_refused_at_once(new: str, why: str) -> None:
     world = ring_of(2)
 
-    refused = ask(world, "h1", AddRange(parse_cidr(new), 5_000), 10)
-
-    assert isinstance(refused.answer, RequestError)
-    assert why in refused.answer.message
+    refusal(world, "h1", AddRange(parse_cidr(new), 5_000), RequestError, why, limit_ms=10)
 
 
 def test_when_a_range_is_full_the_next_of_its_family_is_used_and_ipv6_only_if_there_is_no_ipv4() -> None:
     world = ring_of(1, address_range="10.0.0.0/30")
-    assert isinstance(ask(world, "h1", AddRange(V6, 5_000), 100).answer, dict)
-    assert isinstance(ask(world, "h1", Allocate("second", None, 1_000), 100).answer, Leased)
-    assert isinstance(ask(world, "h1", Allocate("third", None, 1_000), 2_000).answer, NoSpaceError)
+    answer(world, "h1", AddRange(V6, 5_000), limit_ms=100)
+    world.run_for(100)
+    answer(world, "h1", Allocate("second", None, 1_000), limit_ms=100)
+    world.run_for(100)
+    refusal(world, "h1", Allocate("third", None, 1_000), NoSpaceError, limit_ms=2_000)
 
-    assert isinstance(ask(world, "h1", AddRange(NEW, 5_000), 100).answer, dict)
-    third = ask(world, "h1", Allocate("third", None, 1_000), 2_000)
+    answer(world, "h1", AddRange(NEW, 5_000), limit_ms=100)
+    world.run_for(100)
+    third = answer(world, "h1", Allocate("third", None, 1_000), limit_ms=2_000)
 
-    assert isinstance(third.answer, Leased)
-    assert str(third.answer.lease.address) == "10.1.0.1"
+    assert isinstance(third, Leased)
+    assert str(third.lease.address) == "10.1.0.1"
 
 
 def test_the_next_range_is_asked_for_while_the_first_only_has_addresses_that_must_rest() -> None:
@@ -161,7 +157,7 @@ def test_the_next_range_is_asked_for_while_the_first_only_has_addresses_that_mus
     solo.receive(other, Rumour(1, (Segment(*first, Claim(0, 1, other, other)), theirs), ()))
     solo.receive(other, Grant(0, (Segment(*first, Claim(0, 2, ME, other)),), (Rest(*first, 30_000, True),)))
 
-    solo.ask(Allocate("web", None, 2_000))
+    solo.submit(Allocate("web", None, 2_000))
 
     (asked,) = [body for body in solo.sent_to(other) if isinstance(body, SpaceRequest)]
     assert asked.start in second
@@ -169,23 +165,26 @@ def test_the_next_range_is_asked_for_while_the_first_only_has_addresses_that_mus
 
 def test_an_address_that_rests_is_left_alone_while_another_range_has_a_free_one() -> None:
     world = ring_of(1, address_range=["10.0.0.0/30", "10.1.0.0/30"])
-    ask(world, "h1", Release("first"), 100)
+    answer(world, "h1", Release("first"), limit_ms=100)
+    world.run_for(100)
 
-    leased = [ask(world, "h1", Allocate(f"next-{number}", None, 1_000), 100).answer for number in range(4)]
+    leased = [answer(world, "h1", Allocate(f"next-{number}", None, 1_000), limit_ms=100) for number in range(4)]
 
-    shown = [str(answer.lease.address) for answer in leased if isinstance(answer, Leased)]
+    shown = [str(one.lease.address) for one in leased]
     assert shown == ["10.0.0.2", "10.1.0.1", "10.1.0.2", "10.0.0.1"]
 
 
 def test_who_waits_for_an_address_gets_one_of_a_range_that_is_added_meanwhile() -> None:
     world = ring_of(2, address_range="10.0.0.0/30")
-    ask(world, "h2", Allocate("second", None, 5_000), 100)
+    answer(world, "h2", Allocate("second", None, 5_000), limit_ms=100)
+    world.run_for(100)
     world.cut("h1", "h2")
     waiting = world.ask("h1", Allocate("third", None, 20_000))
     world.run_for(500)
     world.mend("h1", "h2")
 
-    ask(world, "h2", AddRange(NEW, 10_000), 10_000)
+    answer(world, "h2", AddRange(NEW, 10_000), limit_ms=10_000)
+    world.run_for(10_000)
 
     assert isinstance(waiting.answer, Leased)
     assert waiting.answer.lease.at in NEW.range
@@ -193,29 +192,31 @@ def test_who_waits_for_an_address_gets_one_of_a_range_that_is_added_meanwhile() 
 
 def test_addresses_of_both_families_are_leased_in_one_record_or_not_at_all() -> None:
     world = ring_of(1, address_range="10.0.0.0/30")
-    ask(world, "h1", AddRange(V6, 5_000), 100)
+    answer(world, "h1", AddRange(V6, 5_000), limit_ms=100)
+    world.run_for(100)
     both = tuple(Allocate("web", subnet, 1_000) for subnet in (parse_cidr("10.0.0.0/30"), V6))
 
-    first = ask(world, "h1", AllocateAll(both, 1_000), 100)
-    assert isinstance(first.answer, AllLeased)
-    assert [str(one.lease.address) for one in first.answer.leased] == ["10.0.0.2", "fd00::1"]
+    first = answer(world, "h1", AllocateAll(both, 1_000), limit_ms=100)
+    assert isinstance(first, AllLeased)
+    assert [str(one.lease.address) for one in first.leased] == ["10.0.0.2", "fd00::1"]
     other = tuple(Allocate("db", one.subnet, 1_000) for one in both)
-    refused = ask(world, "h1", AllocateAll(other, 1_000), 2_000)
+    refusal(world, "h1", AllocateAll(other, 1_000), NoSpaceError, limit_ms=2_000)
 
-    assert isinstance(refused.answer, NoSpaceError)
     assert world.hosts["h1"].peer is not None
     assert {lease.id for lease in world.hosts["h1"].peer.leases.values()} == {"first", "web"}
 
 
 def test_a_leaver_gives_even_shares_of_each_range() -> None:
     world = ring_of(3)
-    ask(world, "h1", AddRange(V6, 5_000))
+    answer(world, "h1", AddRange(V6, 5_000), limit_ms=6_000)
+    world.run_for(6_000)
     for name in world.hosts:
-        ask(world, name, Allocate(f"{name}-6", V6, 5_000), 100)
+        answer(world, name, Allocate(f"{name}-6", V6, 5_000), limit_ms=100)
+        world.run_for(100)
 
-    left = ask(world, "h3", Leave(10_000, drop_leases=True), 12_000)
+    answer(world, "h3", Leave(10_000, drop_leases=True), limit_ms=12_000)
+    world.run_for(12_000)
 
-    assert isinstance(left.answer, dict), left.answer
     survivor = world.hosts["h1"].peer
     assert survivor is not None
     assert survivor.complete
@@ -226,28 +227,31 @@ def test_a_range_whose_coordinator_was_lost_at_any_moment_can_be_used_after_its_
     world = ring_of(3, checked=False)  # the host is lost with changes that no other host knows
     lost = world.hosts["h1"]
     lost.crash_in = effects
-    ask(world, "h1", AddRange(NEW, 5_000), 12_000)
+    submit(world, "h1", AddRange(NEW, 5_000))
+    world.run_for(12_000)
     assert not lost.up
 
-    assert isinstance(ask(world, "h2", RemovePeers(("h1",), 8_000, off=True), 10_000).answer, dict)
-    ask(world, "h2", AddRange(NEW, 5_000))
+    answer(world, "h2", RemovePeers(("h1",), 8_000, off=True), limit_ms=10_000)
+    world.run_for(10_000)
+    add_unless_it_is_there(world, "h2")
     world.run_for(30_000)
 
     for host in ("h2", "h3"):
-        assert isinstance(ask(world, host, Allocate("web", NEW, 5_000)).answer, Leased)
+        answer(world, host, Allocate("web", NEW, 5_000), limit_ms=6_000)
 
 
 def test_a_new_range_is_issued_from_when_the_only_other_member_is_removed_before_it_has_stored_that() -> None:
     world = ring_of(2, checked=False)
-    world.ask("h1", AddRange(NEW, 5_000))
+    submit(world, "h1", AddRange(NEW, 5_000))
     while (peer := world.hosts["h1"].peer) is not None and NEW not in peer.ranges:
         world.run_for(1)
     world.crash("h2")
     world.run_for(12_000)
 
-    assert isinstance(ask(world, "h1", RemovePeers(("h2",), 8_000, off=True), 10_000).answer, dict)
+    answer(world, "h1", RemovePeers(("h2",), 8_000, off=True), limit_ms=10_000)
+    world.run_for(10_000)
 
-    assert isinstance(ask(world, "h1", Allocate("web", NEW, 5_000)).answer, Leased)
+    answer(world, "h1", Allocate("web", NEW, 5_000), limit_ms=6_000)
 
 
 def test_a_host_that_joins_a_ring_with_more_ranges_than_its_own_keeps_the_leases_in_all_of_them() -> None:
@@ -255,13 +259,16 @@ def test_a_host_that_joins_a_ring_with_more_ranges_than_its_own_keeps_the_leases
     world.add_host("h3", "alone", []).start()
     world.run_for(8_000)
     for host in ("h1", "h3"):
-        assert isinstance(ask(world, host, AddRange(NEW, 5_000)).answer, dict)
-    kept = ask(world, "h3", Allocate("web", NEW, 5_000)).answer
+        answer(world, host, AddRange(NEW, 5_000), limit_ms=6_000)
+        world.run_for(6_000)
+    kept = answer(world, "h3", Allocate("web", NEW, 5_000))
     assert isinstance(kept, Leased)
 
-    ask(world, "h3", Connect(world.hosts["h1"].settings.address))
-    assert isinstance(ask(world, "h3", Rejoin(), 20_000).answer, dict)
-    others = [ask(world, host, Allocate(f"db-{host}", NEW, 5_000)).answer for host in ("h1", "h2")]
+    answer(world, "h3", Connect(world.hosts["h1"].settings.address), limit_ms=6_000)
+    world.run_for(6_000)
+    answer(world, "h3", Rejoin(), limit_ms=20_000)
+    world.run_for(20_000)
+    others = [answer(world, host, Allocate(f"db-{host}", NEW, 5_000)) for host in ("h1", "h2")]
 
     assert kept.lease.at not in [other.lease.at for other in others if isinstance(other, Leased)]
 
@@ -306,16 +313,17 @@ def test_a_request_that_waits_survives_a_range_that_is_added_inside_of_the_defau
         host.start()
     world.run_for(8_000)
     for number in range(4):
-        assert isinstance(ask(world, f"h{number % 2 + 1}", Allocate(f"web-{number}", None, 2_000)).answer, Leased)
+        answer(world, f"h{number % 2 + 1}", Allocate(f"web-{number}", None, 2_000), limit_ms=6_000)
+        world.run_for(6_000)
 
     world.drop_next(SpaceRequest)
     waiting = world.ask("h1", Allocate("waits", None, 10_000))
-    added = ask(world, "h1", AddRange(NEW, 5_000), 10_000)
+    answer(world, "h1", AddRange(NEW, 5_000), limit_ms=10_000)
+    world.run_for(10_000)
 
-    assert isinstance(added.answer, dict)
     assert isinstance(waiting.answer, Leased)
     assert waiting.answer.lease.at in NEW.range
-    assert isinstance(ask(world, "h1", Allocate("later", None, 5_000)).answer, Leased)
+    answer(world, "h1", Allocate("later", None, 5_000), limit_ms=6_000)
 
 
 def test_one_request_does_not_get_an_address_twice_that_it_claims_by_name() -> None:
@@ -323,16 +331,16 @@ def test_one_request_does_not_get_an_address_twice_that_it_claims_by_name() -> N
     free = world.ranges[0].start + 2
 
     both = Allocate("web", None, 1_000), ClaimAddress("web", free, 24, 1_000)
-    answer = ask(world, "h1", AllocateAll(both, 1_000), 100).answer
+    found = answer(world, "h1", AllocateAll(both, 1_000), limit_ms=100)
 
-    assert isinstance(answer, AllLeased)
-    assert [one.lease.at - free for one in answer.leased] == [1, 0]
+    assert [one.lease.at - free for one in found.leased] == [1, 0]
 
 
 def test_a_new_range_has_no_more_free_addresses_than_it_has() -> None:
     world = ring_of(3, address_range="10.0.0.0/16", checked=False)
-    ask(world, "h1", AddRange(parse_cidr("10.64.0.0/25"), 10_000), 500)
+    answer(world, "h1", AddRange(parse_cidr("10.64.0.0/25"), 10_000), limit_ms=500)
+    world.run_for(500)
 
     for _ in range(20):
-        status: Any = ask(world, "h1", ShowStatus(), 100).answer
-        assert status["ranges"][1]["range_free"] <= 126
+        assert answer(world, "h1", ShowStatus())["ranges"][1]["range_free"] <= 126
+        world.run_for(100)

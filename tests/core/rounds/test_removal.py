@@ -389,8 +389,8 @@ def test_s23_a_fenced_member_grants_and_issues_nothing_removes_nobody_and_goes_o
     solo.link(B)
 
     assert [type(answer) for answer in solo.receive(B, request(1, solo))] == [Denied]
-    assert isinstance(solo.answer(Allocate("new", None, 5_000)), FencedError)
-    assert isinstance(solo.answer(RemovePeers((X,), 5_000, off=True)), FencedError)
+    solo.refusal(Allocate("new", None, 5_000), FencedError)
+    solo.refusal(RemovePeers((X,), 5_000, off=True), FencedError)
     assert solo.answer(Leases("web")) == before
     assert solo.peer.possessed() == []
     status = solo.answer(ShowStatus())

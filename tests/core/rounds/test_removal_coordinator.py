@@ -40,7 +40,7 @@ from ringipam.core.wire.rounds import (
     RoundOver,
 )
 from ringipam.core.wire.space import Denial, Denied, Grant, Rest
-from ringipam.errors import RequestError, RequestTimeoutError
+from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError
 from ringipam.model.address import Range
 
 
@@ -122,7 +122,7 @@ def test_addresses_taken_over_are_issued_after_a_rest_and_not_before_though_no_o
     """In that time, a host that was running after all can report its leases."""
     for restarts in (False, True):
         solo = member(B, quarantine_ms=0)
-        solo.ask(RemovePeers((X,), 20_000, off=True))
+        solo.submit(RemovePeers((X,), 20_000, off=True))
         answered(solo, B)
         assert solo.peer.possessed() == [ALL]
         solo.wait(ANSWERED_MS)
@@ -139,7 +139,7 @@ def test_addresses_taken_over_are_issued_after_a_rest_and_not_before_though_no_o
 
 def test_addresses_taken_over_rest_on_with_the_host_that_gets_them() -> None:
     solo = member(B, quarantine_ms=0)
-    solo.ask(RemovePeers((X,), 20_000, off=True))
+    solo.submit(RemovePeers((X,), 20_000, off=True))
     answered(solo, B)
     solo.wait(10_000)
 
@@ -253,7 +253,7 @@ def test_s8_everybody_is_asked_about_what_one_member_shows() -> None:
     solo = member(A, B)
     gossip(solo, entry(ALL, A, A, 2))  # so this peer does not know that X owns anything
     solo.sent.clear()
-    solo.ask(RemovePeers((X,), 20_000, off=True))
+    solo.submit(RemovePeers((X,), 20_000, off=True))
     first = only(solo.sent_to(A), AskRemoval)
     assert isinstance(first, AskRemoval)
     assert first.ranges == ()
@@ -424,6 +424,6 @@ def test_a_forced_removal_goes_on_without_who_cannot_be_reached_and_says_so() ->
 def test_a_host_is_not_removed_by_itself_nor_where_nobody_knows_it() -> None:
     solo = member()
 
-    assert isinstance(solo.answer(RemovePeers(("me",), 5_000, off=True)), RequestError)
-    assert solo.answer(RemovePeers(("nobody",), 5_000, off=True)) is not None
+    solo.refusal(RemovePeers(("me",), 5_000, off=True), RequestError)
+    solo.refusal(RemovePeers(("nobody",), 5_000, off=True), NotFoundError, "no peer nobody")
     assert solo.stored.rounds == {}

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import allocate_all, answer, apply, in_doubt, leased
+from support.holders import allocate_all, apply, in_doubt, leased
 from support.solo import ip
+from support.verbs import answer, refusal, restart, submit, warnings
 
 from ringipam.api.host import LookAround
-from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
-from ringipam.api.views import ShowStatus, Why
+from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.api.views import Why
 from ringipam.core.unleased.address_reports import HAD, OWN
 from ringipam.core.unleased.probes import LASTING_MS
 from ringipam.core.wire.gossip import CompareMembers, Members, Rumour
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, RequestTimeoutError
 from ringipam.model.address import address_text
 from ringipam.model.lease import NAMED, VIA
 from ringipam.model.plan import Group
@@ -57,9 +58,9 @@ def test_no_host_claims_an_address_that_several_hosts_have_for_a_user(asker: str
         answer(world, host, LookAround((), (), {address: OWN}, {}))
     world.run_for(12_000)
 
-    refusal = answer(world, asker, ClaimAddress("user:bob", address, 24, 45_000))
+    error = refusal(world, asker, ClaimAddress("user:bob", address, 24, 45_000), InUseError)
 
-    assert str(refusal).startswith("10.0.0.9 is used by h1 and h2, as their own address")
+    assert str(error).startswith("10.0.0.9 is used by h1 and h2, as their own address")
 
 
 @pytest.mark.parametrize(
@@ -93,8 +94,8 @@ def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard
         world.network.drop_next(CompareMembers)
 
     claim = ClaimAddress(holder, address, 24, 20_000, is_new=holder == "fixed")
-    assert not isinstance(answer(world, "h3", claim), Leased)
-    assert isinstance(answer(world, "h3", claim), InUseError)
+    refusal(world, "h3", claim, InUseError)
+    refusal(world, "h3", claim, InUseError)
 
 
 @pytest.mark.parametrize("asker", ["h1", "h2"], ids=["its host", "another host"])
@@ -107,7 +108,7 @@ def test_the_address_of_a_user_is_not_issued_after_its_release_while_its_owner_h
     answer(world, "h1", Release("user:bob"))
     world.run_for(2_000)
 
-    assert not isinstance(answer(world, asker, ClaimAddress("fixed", address, 27, 2_000, is_new=True)), Leased)
+    refusal(world, asker, ClaimAddress("fixed", address, 27, 2_000, is_new=True), InUseError)
 
 
 @pytest.mark.parametrize("former", ["gateway:10.0.0.0/27", "web"])
@@ -121,7 +122,7 @@ def test_no_other_host_claims_an_address_that_is_still_on_its_owner_after_a_rele
 
     request = world.ask("h2", ClaimAddress(holder, address, 27, 20_000))
     world.run_for(3_000)
-    world.ask("h1", look)
+    submit(world, "h1", look)
     world.run_for(10_000)
 
     assert "is used by h1, as its own address" in str(request.answer)
@@ -135,7 +136,7 @@ def test_an_address_that_is_still_on_its_owner_is_not_claimed_for_a_user_by_a_ho
     world.run_for(10_000)
     answer(world, "h1", Release("gateway:10.0.0.0/27"))
 
-    assert not isinstance(answer(world, "h2", ClaimAddress("user:bob", address, 27, 3_000)), Leased)
+    refusal(world, "h2", ClaimAddress("user:bob", address, 27, 3_000), RequestTimeoutError)
 
 
 def test_an_address_that_is_still_on_its_owner_is_not_claimed_before_gossip_has_told_of_that() -> None:
@@ -146,7 +147,7 @@ def test_an_address_that_is_still_on_its_owner_is_not_claimed_before_gossip_has_
     answer(world, "h1", LookAround((), (), {address: OWN}, {}))
     world.run_for(10_000)
 
-    assert "is used by h1, as its own address" in str(answer(world, "h2", ClaimAddress("claimed", address, 27, 20_000)))
+    refusal(world, "h2", ClaimAddress("claimed", address, 27, 20_000), InUseError, "is used by h1, as its own address")
 
 
 def told_by_h1(world: World, look: LookAround) -> dict[int, str]:
@@ -162,8 +163,7 @@ def test_an_address_that_only_a_route_kept_is_free_as_soon_as_that_is_gone() -> 
     for _ in range(2):
         assert told_by_h1(world, LookAround(needs={own: OWN}, kept=frozenset({lost}))) == {own: OWN, lost: OWN}
         world.run_for(60_000)
-    world.crash("h1")
-    world.restart("h1")
+    restart(world, "h1")
     told_by_h1(world, LookAround(needs={own: OWN}, kept=frozenset({lost})))
 
     assert told_by_h1(world, LookAround()) == {own: HAD}
@@ -200,7 +200,7 @@ def test_status_warns_of_a_container_whose_address_a_host_has_got() -> None:
     answer(world, "h2", LookAround((), (), {web.at: OWN}, {}))
     world.run_for(12_000)
 
-    assert "1 leased address is also a host's own" in str(answer(world, "h1", ShowStatus())["warnings"])
+    assert "1 leased address is also a host's own" in warnings(world, "h1")
 
 
 @pytest.mark.parametrize(

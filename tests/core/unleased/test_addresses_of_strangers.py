@@ -6,10 +6,10 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from support.holders import answer as answer_of
 from support.peers import B
 from support.solo import Solo, ip
 from support.strangers import NEAR, PRINTER, Network, allocate
+from support.verbs import answer, answer_or_refusal, refusal, submit
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply, Resolve
@@ -22,7 +22,7 @@ from ringipam.core.unleased.address_reports import HAD_MS, OWN
 from ringipam.core.unleased.addresses import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
 from ringipam.core.wire.gossip import DocumentVersion, Members
 from ringipam.core.wire.members import Health, Member, Standing
-from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError
 from ringipam.model.address import parse_cidr
 from ringipam.model.lease import FOREIGN, ROLE, VIA
 from ringipam.model.plan import Group, Plan, Pool
@@ -64,7 +64,7 @@ def test_a_daemon_that_was_frozen_searches_before_it_issues_an_address(verb: Ver
     network.solo.now += VALID_MS
     network.unleased.add(ip("10.0.0.1"))
 
-    found = network.answer(verb)
+    found = network.answer_or_refusal(verb)
 
     assert isinstance(found, InUseError) or str(found.lease.address) == "10.0.0.2"
 
@@ -92,9 +92,9 @@ def test_nobody_gets_the_own_address_of_a_member() -> None:
     network.solo.wait(5_000)
 
     assert allocate(network) == "10.0.0.2"
-    refused = network.answer(ClaimAddress("c2", ip("10.0.0.1"), 24, 5_000, class_="container", is_new=True))
-    assert isinstance(refused, InUseError)
-    assert "its own address" in refused.message
+    network.refusal(
+        ClaimAddress("c2", ip("10.0.0.1"), 24, 5_000, class_="container", is_new=True), InUseError, "its own address"
+    )
 
 
 def test_a_host_keeps_its_own_addresses_while_they_are_not_there() -> None:
@@ -145,8 +145,7 @@ def test_a_host_that_gets_the_address_of_a_container_by_itself_is_shown_as_a_con
 def test_a_fixed_address_is_refused_to_a_new_container_and_given_to_what_runs_already() -> None:
     network = Network(Solo(), "10.0.0.200")
     claim = ClaimAddress("c1", ip("10.0.0.200"), 24, 5_000, class_="container", is_new=True)
-    refused = network.answer(claim)
-    assert isinstance(refused, InUseError)
+    refused = network.refusal(claim, InUseError)
     assert PRINTER in refused.message
 
     taken = network.answer(ClaimAddress("printer", ip("10.0.0.200"), 24, 5_000))
@@ -186,7 +185,7 @@ def test_a_released_address_is_searched_again() -> None:
     network = Network(Solo(quarantine_ms=0))
     address = allocate(network)
     network.unleased.add(ip(address))
-    assert not isinstance(network.solo.answer(Release("c1")), RingIpamError)
+    network.solo.answer(Release("c1"))
     network.look()
 
     assert allocate(network, "c2") != address
@@ -207,7 +206,7 @@ def test_conflicts_shows_who_answered_and_an_operator_can_accept_it() -> None:
     assert shown["first"] == "10.0.0.1"
     assert shown["used_by"] == PRINTER
 
-    assert isinstance(network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.1") + 1)), dict)
+    network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.1") + 1))
 
     assert allocate(network) == "10.0.0.1"
     assert network.solo.answer(ShowConflicts()) == {"conflicts": []}
@@ -217,7 +216,7 @@ def test_taking_an_address_accepts_no_answer() -> None:
     """The operator wants it kept for whoever has it."""
     network = Network(Solo(), "10.0.0.1")
 
-    network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.1") + 1, take=True))
+    network.solo.refusal(Resolve(ip("10.0.0.1"), ip("10.0.0.1") + 1, take=True), NotFoundError)
 
     assert allocate(network) == "10.0.0.2"
 
@@ -227,10 +226,10 @@ def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_strang
     network = Network(Solo(), "10.0.0.50")
     plan = Plan(group={"web": Group(("10.0.0.50/24",))})
 
-    assert isinstance(network.answer(Apply(plan)), InUseError)
+    network.refusal(Apply(plan), InUseError)
     network.unleased.clear()
     network.solo.wait(AGAIN_MS)
-    assert isinstance(network.answer(Apply(plan)), dict)
+    network.answer(Apply(plan))
 
 
 @pytest.mark.feature("virtual")
@@ -238,7 +237,7 @@ def test_a_plan_with_a_virtual_address_of_a_stranger_is_refused_while_the_strang
 def test_the_host_of_a_deleted_group_is_not_remembered_as_a_stranger(is_heard_first: bool) -> None:
     network = Network(Solo(), near=(parse_cidr("192.0.2.0/24"),))
     plan, announced = Plan(group={"web": Group(("192.0.2.50/24",))}), {ip("192.0.2.50"): PRINTER}
-    assert isinstance(network.answer(Apply(plan)), dict)
+    network.answer(Apply(plan))
     network.look(announced if is_heard_first else {})
     network.solo.peer.shared.change({"searched/web": "majority 192.0.2.50"})
     network.look({} if is_heard_first else announced)
@@ -246,14 +245,14 @@ def test_the_host_of_a_deleted_group_is_not_remembered_as_a_stranger(is_heard_fi
     network.answer(Apply(Plan()))
 
     assert network.answer(ShowConflicts())["conflicts"] == []
-    assert isinstance(network.answer(Apply(plan)), dict)
+    network.answer(Apply(plan))
 
 
 @pytest.mark.feature("virtual")
 def test_a_group_that_is_added_again_is_searched_for_although_it_was_deleted_before_its_start_was_heard() -> None:
     network = Network(Solo(), near=())
     network.solo.peer.shared.change({"searched/web": "majority 192.0.2.50"})
-    assert isinstance(network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",))}))), dict)
+    network.answer(Apply(Plan(group={"web": Group(("192.0.2.50/24",))})))
 
     network.look({ip("192.0.2.50"): PRINTER})
 
@@ -266,23 +265,19 @@ def test_a_virtual_address_cannot_be_a_hosts_own() -> None:
     network.look(needs={ip("192.0.2.1"): "its own address"})
     network.solo.wait(5_000)
 
-    refused = network.answer(Apply(Plan(group={"web": Group(("192.0.2.1/24",))})))
-
-    assert isinstance(refused, InUseError)
-    assert "192.0.2.1 is used by me, as its own address" in refused.message
+    network.refusal(
+        Apply(Plan(group={"web": Group(("192.0.2.1/24",))})), InUseError, "192.0.2.1 is used by me, as its own address"
+    )
 
 
 def test_a_gateway_is_no_address_that_a_container_has() -> None:
     network = Network(Solo(), near=())
     taken = allocate(network)
 
-    refused = network.answer(Apply(Plan({"web": Pool("10.0.0.0/25", gateway=taken)})))
+    network.refusal(Apply(Plan({"web": Pool("10.0.0.0/25", gateway=taken)})), InUseError, "c1")
 
-    assert isinstance(refused, InUseError)
-    assert "c1" in refused.message
-    assert isinstance(network.answer(Apply(Plan({"web": Pool("10.0.0.0/25", gateway="10.0.0.9")}))), dict)
-    later = network.answer(ClaimAddress("c2", ip("10.0.0.9"), 25, 5_000, class_="container", is_new=True))
-    assert isinstance(later, InUseError), "containers use it as their gateway"
+    network.answer(Apply(Plan({"web": Pool("10.0.0.0/25", gateway="10.0.0.9")})))
+    network.refusal(ClaimAddress("c2", ip("10.0.0.9"), 25, 5_000, class_="container", is_new=True), InUseError)
 
 
 def test_a_container_that_answers_is_no_stranger() -> None:
@@ -335,7 +330,7 @@ def test_a_block_that_is_too_large_to_search_is_issued_at_once() -> None:
 
 def test_addresses_whose_answers_were_accepted_are_issued() -> None:
     network = Network(Solo("10.0.0.0/29"), *(f"10.0.0.{number}" for number in range(1, 7)))
-    assert isinstance(network.solo.answer(Resolve(ip("10.0.0.1"), ip("10.0.0.4"))), NotFoundError), "one at a time"
+    network.solo.refusal(Resolve(ip("10.0.0.1"), ip("10.0.0.4")), NotFoundError)  # one at a time
     for number in (1, 2, 3):
         network.solo.answer(Resolve(ip(f"10.0.0.{number}"), ip(f"10.0.0.{number}") + 1))
 
@@ -345,10 +340,8 @@ def test_addresses_whose_answers_were_accepted_are_issued() -> None:
 def test_a_range_that_is_full_of_strangers_says_so() -> None:
     network = Network(Solo("10.0.0.0/29"), *(f"10.0.0.{number}" for number in range(1, 7)))
 
-    refused = network.answer(Allocate("c1", None, 5_000))
+    network.refusal(Allocate("c1", None, 5_000), NoSpaceError, "ringipam conflicts")
 
-    assert isinstance(refused, NoSpaceError)
-    assert "ringipam conflicts" in refused.message
     status: Any = network.solo.answer(ShowStatus())
     assert status["ranges"][0]["free"] == 0
 
@@ -356,7 +349,7 @@ def test_a_range_that_is_full_of_strangers_says_so() -> None:
 def test_a_range_whose_free_addresses_lie_in_a_block_is_shown_as_full() -> None:
     network = Network(Solo("10.0.0.0/28"), near=())
     assert isinstance(network.answer(AllocateBlock("bridge", 29, None, 5_000)), Leased)
-    answers = [network.answer(Allocate(f"c{number}", None, 5_000)) for number in range(8)]
+    answers = [network.answer(Allocate(f"c{number}", None, 5_000), may_fail=NoSpaceError) for number in range(8)]
     assert isinstance(answers[-1], NoSpaceError)
 
     assert network.answer(ShowStatus())["state"] == "no_space"
@@ -369,7 +362,7 @@ def test_addresses_that_were_asked_for_by_name_prevent_no_new_block() -> None:
         assert isinstance(solo.answer(ClaimAddress(f"c{number}", at, 28, 5_000, class_="static")), Leased)
     for number in range(1, 15):
         solo.answer(Release(f"c{number}"))
-    assert not isinstance(solo.answer(AllocateBlock("net", 30, None, 5_000)), Leased), "they rest"
+    solo.refusal(AllocateBlock("net", 30, None, 5_000), NoSpaceError)  # they rest
 
     solo.wait(30_000)
 
@@ -405,10 +398,7 @@ def test_the_own_address_of_another_host_cannot_be_claimed() -> None:
     said = '{"its own address":"10.0.0.1"}'
     solo.receive(B, Members((), (), (DocumentVersion(f"needs/{B}", 1, B, said),)))
 
-    refused = Network(solo, near=()).answer(ClaimAddress("db", ip("10.0.0.1"), 24, 5_000))
-
-    assert isinstance(refused, InUseError)
-    assert name_of(B) in refused.message
+    Network(solo, near=()).refusal(ClaimAddress("db", ip("10.0.0.1"), 24, 5_000), InUseError, name_of(B))
 
 
 def test_a_device_that_was_found_is_remembered_until_its_network_can_be_searched_again() -> None:
@@ -446,18 +436,18 @@ def test_a_device_that_comes_later_and_says_nothing_is_found_within_a_minute() -
 
 def test_a_gateway_whose_owner_is_silent_is_taken_only_if_a_host_has_it_already() -> None:
     world = world_of(checked=False)
-    address = answer_of(world, "h2", Allocate("db", None, 5_000)).lease.at  # type: ignore[union-attr]
-    answer_of(world, "h2", Release("db"))
+    address = answer(world, "h2", Allocate("db", None, 5_000)).lease.at  # type: ignore[union-attr]
+    answer(world, "h2", Release("db"))
     world.run_for(5_000)
-    assert answer_of(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
+    assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
 
     world.crash("h2")
-    assert isinstance(answer_of(world, "h1", CheckGateway(address)), NotReadyError)
+    refusal(world, "h1", CheckGateway(address), NotReadyError)
 
-    world.ask("h1", LookAround((), (), {address: OWN}, {}))
+    submit(world, "h1", LookAround((), (), {address: OWN}, {}))
     world.run_for(5_000)
     for host in "h1", "h3":
-        assert answer_of(world, host, CheckGateway(address)) == GatewayAllowed(is_certain=False)
+        assert answer(world, host, CheckGateway(address)) == GatewayAllowed(is_certain=False)
 
 
 @pytest.mark.parametrize(
@@ -472,22 +462,22 @@ def test_a_host_takes_the_own_gateway_of_another_only_if_it_has_it_already(
     labels: dict[str, str], is_shared: bool
 ) -> None:
     world = world_of(checked=False)
-    leased = answer_of(world, "h2", Allocate("gateway:10.0.0.0/24", None, 5_000, "static", labels))
+    leased = answer(world, "h2", Allocate("gateway:10.0.0.0/24", None, 5_000, "static", labels))
     assert isinstance(leased, Leased)
     check = CheckGateway(leased.lease.at)
 
-    assert answer_of(world, "h2", check) == GatewayAllowed(is_certain=True)
-    assert isinstance(answer_of(world, "h1", check), GatewayAllowed if is_shared else InUseError)
+    assert answer(world, "h2", check) == GatewayAllowed(is_certain=True)
+    assert isinstance(answer_or_refusal(world, "h1", check), GatewayAllowed if is_shared else InUseError)
 
-    world.ask("h1", LookAround((), (), {check.address: OWN}, {}))
+    submit(world, "h1", LookAround((), (), {check.address: OWN}, {}))
     world.run_for(5_000)
-    assert answer_of(world, "h1", check) == GatewayAllowed(is_certain=True)
+    assert answer(world, "h1", check) == GatewayAllowed(is_certain=True)
 
 
 def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gateway_before() -> None:
     network = Network(Solo(), "10.0.0.9")
     assert isinstance(network.answer(ClaimAddress("router", ip("10.0.0.9"), 24, 5_000)), Leased)
-    assert isinstance(network.answer(CheckGateway(ip("10.0.0.9"))), InUseError)
+    network.refusal(CheckGateway(ip("10.0.0.9")), InUseError)
 
     network.look(needs={ip("10.0.0.9"): OWN})
     network.solo.wait(5_000)
@@ -498,16 +488,16 @@ def test_a_host_takes_the_address_of_a_claimed_router_only_if_it_had_that_gatewa
 @pytest.mark.parametrize("answers", [PRINTER, ""])
 def test_a_device_that_another_host_has_recorded_is_not_listed_as_one_without_a_lease(answers: str) -> None:
     world, address = world_of(checked=False), ip("10.0.0.9")
-    world.ask("h1", LookAround((NEAR,), answers={address: PRINTER}))
-    assert len(answer_of(world, "h1", ShowConflicts())["conflicts"]) == 1
+    submit(world, "h1", LookAround((NEAR,), answers={address: PRINTER}))
+    assert len(answer(world, "h1", ShowConflicts())["conflicts"]) == 1
 
-    world.ask("h2", LookAround((NEAR,)))
-    world.ask("h2", ClaimAddress("user:ann", address, 24, 5_000))
+    submit(world, "h2", LookAround((NEAR,)))
+    submit(world, "h2", ClaimAddress("user:ann", address, 24, 5_000))
     world.run_for(1_000)
-    world.ask("h2", LookAround((NEAR,), answers={address: answers}))
+    submit(world, "h2", LookAround((NEAR,), answers={address: answers}))
     world.run_for(1_000)
 
-    assert len(answer_of(world, "h1", ShowConflicts())["conflicts"]) == (not answers)
+    assert len(answer(world, "h1", ShowConflicts())["conflicts"]) == (not answers)
 
 
 def test_a_search_during_a_partition_does_not_count_after_it() -> None:
@@ -530,7 +520,7 @@ def test_a_search_that_began_during_a_partition_is_repeated() -> None:
     solo.wait(0)
 
     solo.peer.state.members.learn([Member(B, "", 2, Health.ALIVE, ())], B)
-    solo.ask(LookAround(network.near, is_searching=True))
+    solo.submit(LookAround(network.near, is_searching=True))
     network.look(dict.fromkeys(solo.answers[request].search, ""))
 
     assert allocate(network) == "10.0.0.2"
@@ -543,7 +533,7 @@ def test_a_guest_that_answers_inside_a_block_can_be_claimed() -> None:
     for _ in range(14):
         network.solo.wait(5_000)
         network.look()
-    assert PRINTER in str(network.answer(ClaimAddress("new", address, 28, 5_000, is_new=True)))
+    network.refusal(ClaimAddress("new", address, 28, 5_000, is_new=True), InUseError, PRINTER)
     assert network.answer(ShowConflicts())["conflicts"] == []
 
     assert network.answer(ClaimAddress("vm", address, 28, 5_000)).lease.at == address

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer, refusal
 from support.worlds import world_of
 
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import Allocate, ClaimAddress, Release
+from ringipam.errors import RequestTimeoutError
 
 
 def test_no_user_claims_it() -> None:
@@ -18,4 +20,4 @@ def test_no_user_claims_it() -> None:
     world.run_for(2_000)
     assert isinstance(check.answer, GatewayAllowed)
 
-    assert "as a gateway" in str(answer(world, "h1", ClaimAddress("user:bob", address, 24, 3_000)))
+    refusal(world, "h1", ClaimAddress("user:bob", address, 24, 3_000), RequestTimeoutError, "as a gateway")

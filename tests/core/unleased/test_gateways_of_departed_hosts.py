@@ -6,16 +6,16 @@ from dataclasses import replace
 from itertools import product
 
 import pytest
-from support.absences import lose_disk
 from support.gateways import look, with_bridge
-from support.holders import allocate_all, answer, apply, leased
-from support.worlds import world_of
+from support.holders import allocate_all, apply, leased
+from support.verbs import answer, answer_or_refusal, lose_disk, refusal, restart, submit
+from support.worlds import SOON_MS, world_of
 
 from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.unleased.address_reports import OWN
-from ringipam.errors import InUseError, NotReadyError
+from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestError, RequestTimeoutError
 from ringipam.model.address import Range, parse_address
 from ringipam.model.config import parse_init
 from ringipam.model.lease import ROLE, STATIC, VIA, gateway_id
@@ -45,7 +45,7 @@ def test_no_container_gets_the_gateway_of_a_host_while_that_host_is_leaving() ->
     """The heirs have its ranges before they know that it has left."""
     world, _ = with_bridge()
     allocate_all(world, "h1", "h2")
-    world.ask("h3", Leave(20_000))
+    submit(world, "h3", Leave(20_000))
     requests = []
     for number in range(100):
         requests += [world.ask(host, Allocate(f"new{number}", None, 5_000)) for host in ("h1", "h2")]
@@ -60,8 +60,7 @@ def test_the_gateway_of_a_network_that_was_removed_is_free() -> None:
     world, gateway = with_bridge()
     world.run_for(60_000)
     look(world, gateway.at)
-    world.crash("h3")
-    world.restart("h3")
+    restart(world, "h3")
     answer(world, "h3", Release(gateway.id))
     look(world)
     answer(world, "h3", Leave(20_000))
@@ -97,17 +96,15 @@ def test_a_named_gateway_is_not_issued_if_the_claim_that_kept_it_is_released() -
 def test_a_named_gateway_is_not_issued_if_its_owner_stops_excluding_it() -> None:
     world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
 
-    def restart(*excluded: Range) -> None:
+    def restart_excluding(*excluded: Range) -> None:
         world.hosts["h1"].settings = replace(world.hosts["h1"].settings, excluded=excluded)
-        world.crash("h1")
-        world.restart("h1")
-        world.run_for(3_000)
+        restart(world, "h1", run_ms=3_000)
 
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
-    restart(Range(address, address + 1))
+    restart_excluding(Range(address, address + 1))
     assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
 
-    restart()
+    restart_excluding()
 
     assert "10.0.0.2" not in allocate_all(world, "h1")
     world.run_for(30_000)
@@ -143,7 +140,7 @@ def test_a_gateway_that_was_taken_is_refused_only_once_a_group_has_its_address()
 
     leased(answer(world, "h3", ClaimAddress("group:web", address, 28, 20_000)))
 
-    assert isinstance(answer(world, "h3", check), InUseError)
+    refusal(world, "h3", check, InUseError)
 
 
 @pytest.mark.parametrize("asker", ["h1", "h3"], ids=["another host", "its host"])
@@ -157,11 +154,11 @@ def test_a_gateway_that_is_released_on_its_bridge_is_not_issued_before_its_host_
     answer(world, "h3", Release(gateway.id))
 
     fixed = ClaimAddress("fixed", gateway.at, 28, 2_000, class_="container", is_new=True)
-    assert not isinstance(answer(world, asker, fixed), Leased)
-    assert not isinstance(answer(world, asker, Allocate("any", None, 2_000)), Leased)
+    assert not isinstance(answer_or_refusal(world, asker, fixed), Leased)
+    refusal(world, asker, Allocate("any", None, 2_000), NoSpaceError)
     look(world, gateway.at)
     world.run_for(30_000)
-    assert not isinstance(answer(world, asker, Allocate("later", None, 2_000)), Leased)
+    refusal(world, asker, Allocate("later", None, 2_000), NoSpaceError)
 
 
 def test_an_address_of_a_released_block_is_not_issued_while_its_host_still_has_it() -> None:
@@ -172,7 +169,7 @@ def test_an_address_of_a_released_block_is_not_issued_while_its_host_still_has_i
     answer(world, "h3", Release("net"))
 
     def fixed(offset: int) -> object:
-        return answer(world, "h3", ClaimAddress(f"c{offset}", block.at + offset, 26, 2_000, is_new=True))
+        return answer_or_refusal(world, "h3", ClaimAddress(f"c{offset}", block.at + offset, 26, 2_000, is_new=True))
 
     assert not isinstance(fixed(1), Leased)
     assert isinstance(fixed(2), Leased)
@@ -185,7 +182,7 @@ def test_no_container_of_a_block_gets_an_address_that_the_host_has_in_it() -> No
     look(world, block.at + 1)
 
     fixed = ClaimAddress("fixed", block.at + 1, 30, 2_000, class_="container", is_new=True)
-    assert isinstance(answer(world, "h3", fixed), InUseError)
+    refusal(world, "h3", fixed, InUseError)
     assert leased(answer(world, "h3", Allocate("any", block.block, 2_000))).at == block.at + 2
     assert leased(answer(world, "h3", ClaimAddress("bridge", block.at + 1, 30, 2_000)))
 
@@ -195,8 +192,7 @@ def test_a_host_that_has_just_started_is_not_certain_that_a_gateway_is_free() ->
     world = World(address_range="10.0.0.0/28", copies=2, checked=False)
     address = leased(answer(world, "h1", Allocate("first", None, 20_000))).at + 1
     world.run_for(5_000)
-    world.crash("h1")
-    world.restart("h1")
+    restart(world, "h1")
 
     assert answer(world, "h1", CheckGateway(address)) == GatewayAllowed(is_certain=False, must_lease=True)
     world.run_for(5_000)
@@ -208,12 +204,12 @@ def test_the_gateway_of_a_departed_host_is_not_taken_while_its_owner_is_silent()
     world, address = World(address_range="10.0.0.0/28", checked=False), parse_address("10.0.0.2")
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     look(world, address)
-    assert isinstance(answer(world, "h3", Leave(20_000)), dict)
+    answer(world, "h3", Leave(20_000))
     world.run_for(5_000)
 
     world.crash("h1")
 
-    assert isinstance(answer(world, "h2", CheckGateway(address)), NotReadyError)
+    refusal(world, "h2", CheckGateway(address), NotReadyError)
 
 
 def test_a_released_gateway_is_issued_last_once_its_bridge_is_gone() -> None:
@@ -243,12 +239,12 @@ def test_no_heir_issues_a_gateway_that_was_made_just_before_its_host_left() -> N
     subnet, labels = world.address_range, {VIA: "docker", ROLE: "gateway"}
     gateway = leased(answer(world, "h3", Allocate(gateway_id(subnet), subnet, 20_000, STATIC, labels)))
     answer(world, "h3", LookAround((), (), {parse_address("192.168.0.3"): OWN}, {}))  # it tells nothing more for 5 s
-    world.ask("h3", LookAround((), (), {gateway.at: OWN}, {}))
+    submit(world, "h3", LookAround((), (), {gateway.at: OWN}, {}))
 
-    assert isinstance(answer(world, "h3", Leave(20_000)), dict)
+    answer(world, "h3", Leave(20_000))
 
     fixed = ClaimAddress("fixed", gateway.at, 28, 2_000, class_="container", is_new=True)
-    assert not isinstance(answer(world, "h1", fixed), Leased)
+    refusal(world, "h1", fixed, RequestTimeoutError)
 
 
 def test_an_owner_of_whom_a_host_learns_during_its_check_was_not_asked() -> None:
@@ -267,7 +263,7 @@ def test_an_owner_of_whom_a_host_learns_during_its_check_was_not_asked() -> None
     world.crash("h4")
     world.mend("h1", "h3")
 
-    assert isinstance(answer(world, "h1", CheckGateway(address, timeout_ms=20_000)), NotReadyError)
+    refusal(world, "h1", CheckGateway(address, timeout_ms=20_000), NotReadyError)
 
 
 def test_no_container_of_a_block_gets_a_released_gateway_that_is_still_on_its_bridge() -> None:
@@ -279,7 +275,7 @@ def test_no_container_of_a_block_gets_a_released_gateway_that_is_still_on_its_br
 
     answer(world, "h3", Release(gateway.id))
 
-    assert not isinstance(answer(world, "h3", Allocate("second", subnet, 2_000)), Leased)
+    refusal(world, "h3", Allocate("second", subnet, 2_000), NoSpaceError)
     look(world)
     assert leased(answer(world, "h3", Allocate("second", subnet, 2_000))).at == gateway.at
 
@@ -291,10 +287,9 @@ def test_a_container_with_an_id_that_is_reserved_today_keeps_its_address(holder:
     lease = leased(answer(world, "h3", Allocate(holder, None, 20_000)))
     world.run_for(5_000)
 
-    taken = answer(world, "h1", CheckGateway(lease.at))
-    left = answer(world, "h3", Leave(20_000))
+    refusal(world, "h1", CheckGateway(lease.at), InUseError)
+    left = refusal(world, "h3", Leave(20_000), RequestError)
 
-    assert isinstance(taken, InUseError)
     assert f"1 lease is held here: {holder}" in str(left)
 
 
@@ -308,10 +303,11 @@ def test_a_gateway_from_a_replica_returns_to_its_host_only_when_all_members_have
     gateway = leased(answer(world, "h3", ask))
     world.run_for(3_000)
     world.crash("h4")
-    lose_disk(world, "h3")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h3", down_ms=3_000, run_ms=15_000)
     look(world, *[gateway.at] * is_on_the_bridge)
 
-    early = answer(world, "h3", ask)
+    early = answer_or_refusal(world, "h3", ask)
     world.restart("h4")
     world.run_for(10_000)
 

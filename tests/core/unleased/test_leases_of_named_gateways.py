@@ -6,14 +6,15 @@ from types import SimpleNamespace
 
 import pytest
 import trio
-from support.holders import allocate_all, answer, cut_off, in_doubt
+from support.holders import allocate_all, in_doubt
+from support.verbs import answer, answer_or_refusal, cut_off, refusal, submit
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.unleased.address_reports import OWN
-from ringipam.errors import InUseError, NotReadyError
+from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError
 from ringipam.model.address import parse_address
 from ringipam.model.plan import Plan, Pool
 from ringipam.runtimes.cni.issuer import Issuer
@@ -36,7 +37,7 @@ def asker(world: World, host: str, before_claim=lambda: None) -> SimpleNamespace
     async def ask(verb):
         if isinstance(verb, ClaimAddress):
             await trio.to_thread.run_sync(before_claim)
-        if isinstance(found := answer(world, host, verb), Exception):
+        if isinstance(found := answer_or_refusal(world, host, verb), Exception):
             raise found
         return found
 
@@ -63,7 +64,7 @@ def test_nobody_gets_the_gateway_of_a_host_that_fails_before_it_has_told_of_it(f
     failure(world, "h3")
 
     world.run_for(60_000)
-    assert isinstance(answer(world, "h1", ClaimAddress("user:ann", AT, 27, 5_000)), Exception)
+    refusal(world, "h1", ClaimAddress("user:ann", AT, 27, 5_000), RequestTimeoutError, "h3 owns it")
     assert GATEWAY not in allocate_all(world, "h1", "h2")
 
 
@@ -76,11 +77,11 @@ def test_other_hosts_and_docker_share_the_lease() -> None:
         trio.run(Driver(asker(world, host)).hold_gateway, DockerPool(LOCAL, world.address_range), AT, 5_000)
 
     for host in world.hosts:
-        world.ask(host, LookAround((), (), {AT: OWN}, {}))
+        submit(world, host, LookAround((), (), {AT: OWN}, {}))
     world.run_for(15_000)
     assert lessees(world) == ["h3"]
     assert not any(in_doubt(world, host) for host in world.hosts)
-    assert isinstance(answer(world, "h1", ClaimAddress("other", AT, 27, 5_000)), InUseError)
+    refusal(world, "h1", ClaimAddress("other", AT, 27, 5_000), InUseError)
 
 
 def test_two_hosts_take_a_new_gateway_at_the_same_time() -> None:
@@ -106,7 +107,7 @@ def test_no_further_host_takes_the_gateway_while_the_only_host_that_had_it_is_cu
     """That host may have released the lease since, and have given the address to a container."""
     world = small_world()
     add(world, "h3")
-    world.ask("h3", LookAround((), (), {AT: OWN}, {}))
+    submit(world, "h3", LookAround((), (), {AT: OWN}, {}))
     world.run_for(7_000)
     cut_off(world, "h3")
     world.run_for(15_000)
@@ -117,7 +118,7 @@ def test_no_further_host_takes_the_gateway_while_the_only_host_that_had_it_is_cu
 
 def test_a_gateway_that_a_host_has_without_a_lease_is_taken_while_its_owner_is_cut_off() -> None:
     world = small_world()
-    world.ask("h3", LookAround((), (), {AT: OWN}, {}))
+    submit(world, "h3", LookAround((), (), {AT: OWN}, {}))
     world.run_for(7_000)
     cut_off(world, "h1")
 

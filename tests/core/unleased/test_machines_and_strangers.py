@@ -13,6 +13,7 @@ from ringipam.api.host import LookAround
 from ringipam.api.leases import ClaimAddress
 from ringipam.api.views import ShowConflicts
 from ringipam.core.unleased.address_reports import OWN
+from ringipam.errors import InUseError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.plan import Plan, Pool
 
@@ -33,9 +34,9 @@ def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: 
     claim = ClaimAddress("machine:m1", address, 24, 5_000)
 
     if mac == "02" and announce:
-        assert f"is used by {PRINTER}, and machine:m1 has 02:00:5e:00:00:02" in str(network.answer(claim))
+        network.refusal(claim, InUseError, f"is used by {PRINTER}, and machine:m1 has 02:00:5e:00:00:02")
         network.answer(PutMachine("m1", "02:00:5e:00:00:01"))
-    network.solo.ask(claim)  # the answer waits for a DHCP server
+    network.solo.submit(claim)  # the answer waits for a DHCP server
     network.look()
 
     assert network.solo.stored.register[address].lease.id == "machine:m1"
@@ -45,7 +46,7 @@ def test_dhcp_gives_no_machine_an_address_for_which_other_hardware_answers(mac: 
 def test_another_card_of_the_machine_may_answer(first: str) -> None:
     network, address = with_machine(first, ("dhcp",)), ip("10.0.0.9")
 
-    network.solo.ask(ClaimAddress("machine:m1@02:00:5e:00:00:02", address, 24, 5_000))
+    network.solo.submit(ClaimAddress("machine:m1@02:00:5e:00:00:02", address, 24, 5_000), may_fail=InUseError)
     network.look()
 
     assert (address in network.solo.stored.register) == PRINTER.startswith(f"02:00:5e:00:00:{first}")
@@ -54,9 +55,9 @@ def test_another_card_of_the_machine_may_answer(first: str) -> None:
 @pytest.mark.parametrize("is_this_host", [False, True])
 def test_dhcp_gives_no_machine_the_address_of_a_host_unless_it_is_that_machine(is_this_host: bool) -> None:
     network, address = with_machine("01", ("dhcp",)), ip("10.0.0.5")
-    network.solo.ask(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
+    network.solo.submit(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
 
-    network.solo.ask(ClaimAddress("machine:m1", address, 24, 5_000))
+    network.solo.submit(ClaimAddress("machine:m1", address, 24, 5_000), may_fail=InUseError)
 
     assert (address in network.solo.stored.register) == is_this_host
 
@@ -67,9 +68,9 @@ def test_a_host_that_gets_the_address_of_another_machine_later_shows_that(
     is_this_host: bool, announce: tuple[str, ...]
 ) -> None:
     network, address = with_machine("01", announce), ip("10.0.0.5")
-    network.solo.ask(ClaimAddress("machine:m1", address, 24, 5_000))
+    network.solo.submit(ClaimAddress("machine:m1", address, 24, 5_000))
     network.look()
 
-    network.solo.ask(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
+    network.solo.submit(LookAround(needs={address: OWN}, macs=frozenset({f"02:00:5e:00:00:0{2 - is_this_host}"})))
 
     assert ("has the address of machine:m1 itself" in str(network.answer(ShowConflicts()))) != is_this_host

@@ -6,9 +6,10 @@ from copy import deepcopy
 from dataclasses import replace
 
 import pytest
-from support.absences import lose_disk
 from support.gateways import look, with_bridge
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
+from support.verbs import answer, answer_or_refusal, lose_disk, refusal, restart, submit
+from support.worlds import SOON_MS
 
 from ringipam.api.cluster import AddRange, Apply, Leave, RemovePeers
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
@@ -17,7 +18,7 @@ from ringipam.api.views import ShowConflicts, Why
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.space import Grant
-from ringipam.errors import InUseError, NotReadyError
+from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestError, RequestTimeoutError
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import VIA, gateway_id, spare_id
 from ringipam.model.plan import Group, Plan, Pool
@@ -27,7 +28,7 @@ from sim.world.cluster import World
 def had(world: World, host: str, gateway: int, use: str = OWN) -> None:
     """A host has a gateway of `ptp` for some minutes, until its last container ends."""
     for own in {gateway: use}, {gateway: use}, {}:
-        world.ask(host, LookAround((), (), own, {}))
+        submit(world, host, LookAround((), (), own, {}))
         world.run_for(61_000 if own else 7_000)
 
 
@@ -43,10 +44,7 @@ def test_no_host_takes_an_address_in_conflict_as_a_new_gateway(taker: str) -> No
     world.restart("h3")
     world.run_for(15_000)
 
-    refusal = answer(world, taker, CheckGateway(lease.at))
-
-    assert isinstance(refusal, NotReadyError)
-    assert "may be in use" in refusal.message
+    refusal(world, taker, CheckGateway(lease.at), NotReadyError, "may be in use")
 
     had(world, taker, lease.at)
     assert isinstance(answer(world, taker, CheckGateway(lease.at)), GatewayAllowed), "it is not new"
@@ -56,11 +54,11 @@ def test_no_host_takes_an_address_in_conflict_as_a_new_gateway(taker: str) -> No
 def test_an_address_whose_lease_by_routes_was_lost_becomes_no_gateway_unless_it_is_one_already(taker: str) -> None:
     world, _ = with_bridge()
     address = parse_address("10.60.0.1")
-    world.ask("h3", LookAround((), (), {}, {}, kept=frozenset([address])))
+    submit(world, "h3", LookAround((), (), {}, {}, kept=frozenset([address])))
     world.run_for(7_000)
-    assert isinstance(answer(world, taker, CheckGateway(address)), NotReadyError)
+    refusal(world, taker, CheckGateway(address), NotReadyError)
 
-    world.ask("h2", LookAround((), (), {address: OWN}, {}))
+    submit(world, "h2", LookAround((), (), {address: OWN}, {}))
     world.run_for(7_000)
     assert isinstance(answer(world, taker, CheckGateway(address)), GatewayAllowed)
 
@@ -72,7 +70,7 @@ def test_an_address_whose_ticket_may_be_that_of_a_silent_member_becomes_no_gatew
 
     world.crash("h3")
 
-    assert isinstance(answer(world, "h1", CheckGateway(address, has_ticket=True)), NotReadyError)
+    refusal(world, "h1", CheckGateway(address, has_ticket=True), NotReadyError)
     assert isinstance(answer(world, "h1", CheckGateway(address)), GatewayAllowed)
 
     claimed = leased(answer(world, "h2", ClaimAddress("router", address + 1, 24, 5_000, outside=True))).at
@@ -102,7 +100,7 @@ def test_a_group_gets_the_address_of_a_gateway_that_was_not_taken_after_all() ->
     answer(world, "h3", CheckGateway(parse_address("10.60.0.1")))
     plan = Apply(Plan(group={"web": Group(("10.60.0.1/24",))}))
     world.run_for(20_000)
-    assert isinstance(answer(world, "h3", plan), InUseError)
+    refusal(world, "h3", plan, InUseError)
     world.run_for(20_000)
 
     assert answer(world, "h3", plan)["changes"]
@@ -114,14 +112,12 @@ def test_a_host_whose_data_is_not_confirmed_yet_tells_new_addresses_and_withdraw
     look(world, parse_address("10.0.0.2"))
     world.hosts["h3"].settings = replace(world.hosts["h3"].settings, verify=True)
     world.crash("h2")
-    world.crash("h3")
-    world.restart("h3")
-    world.run_for(5_000)
+    restart(world, "h3", run_ms=5_000)
 
     look(world, parse_address("10.0.0.3"))
 
     for address in map(parse_address, ("10.0.0.2", "10.0.0.3")):
-        assert isinstance(answer(world, "h1", ClaimAddress("c1", address, 28, 5_000, is_new=True)), InUseError)
+        refusal(world, "h1", ClaimAddress("c1", address, 28, 5_000, is_new=True), InUseError)
 
     world.restart("h2")
     world.run_for(10_000)
@@ -133,11 +129,9 @@ def test_an_owner_that_may_have_forgotten_a_lease_allows_no_new_gateway() -> Non
     world, gateway = with_bridge()
     world.hosts["h3"].settings = replace(world.hosts["h3"].settings, verify=True)
     world.crash("h2")
-    world.crash("h3")
-    world.restart("h3")
-    world.run_for(15_000)
+    restart(world, "h3", run_ms=15_000)
 
-    assert "h3 owns the gateway" in str(answer(world, "h1", CheckGateway(gateway.at + 1)))
+    refusal(world, "h1", CheckGateway(gateway.at + 1), NotReadyError, "h3 owns the gateway")
     assert "h3 may have forgotten a lease" in answer(world, "h1", Why(gateway.at + 1))["free"]
 
     world.restart("h2")
@@ -149,20 +143,22 @@ def test_the_refusal_does_not_propose_to_remove_the_former_peer_of_a_running_hos
     world = World(address_range="10.0.0.0/28", copies=2, checked=False)
     lease = leased(answer(world, "h3", Allocate("c1", None, 20_000)))
     world.run_for(5_000)
-    lose_disk(world, "h3")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h3", down_ms=3_000, run_ms=15_000)
 
-    assert "may have lost leases" in str(answer(world, "h1", CheckGateway(lease.at + 1)))
+    refusal(world, "h1", CheckGateway(lease.at + 1), NotReadyError, "may have lost leases")
 
 
 def test_a_lease_that_was_lost_twice_does_not_look_like_the_gateway_of_a_former_peer() -> None:
     world, _ = with_bridge()
     address = parse_address("10.60.0.1")
     for _ in range(2):
-        lose_disk(world, "h3")
-        world.ask("h3", LookAround((), (), {}, {}, kept=frozenset([address])))
+        world.run_for(SOON_MS)
+        lose_disk(world, "h3", down_ms=3_000, run_ms=15_000)
+        submit(world, "h3", LookAround((), (), {}, {}, kept=frozenset([address])))
         world.run_for(7_000)
 
-        assert isinstance(answer(world, "h1", CheckGateway(address)), NotReadyError)
+        refusal(world, "h1", CheckGateway(address), NotReadyError)
 
 
 def test_a_host_that_has_missed_a_grant_does_not_take_the_word_of_the_former_owner() -> None:
@@ -173,7 +169,7 @@ def test_a_host_that_has_missed_a_grant_does_not_take_the_word_of_the_former_own
     leased(answer(world, "h3", ClaimAddress("web", address, 28, 20_000, class_="container")))
     world.crash("h3")
 
-    assert isinstance(answer(world, "h2", CheckGateway(address, timeout_ms=30)), NotReadyError)
+    refusal(world, "h2", CheckGateway(address, timeout_ms=30), NotReadyError)
 
 
 def test_a_fenced_host_takes_no_new_gateway_as_it_would_tell_nobody() -> None:
@@ -185,7 +181,7 @@ def test_a_fenced_host_takes_no_new_gateway_as_it_would_tell_nobody() -> None:
     world.restart("h3")
     world.run_for(5_000)
 
-    assert "rolled back" in str(answer(world, "h3", CheckGateway(new)))
+    refusal(world, "h3", CheckGateway(new), NotReadyError, "rolled back")
     assert isinstance(answer(world, "h3", CheckGateway(old)), GatewayAllowed)
     elsewhere = world.ask("h1", CheckGateway(new))
     world.run_for(200)
@@ -208,15 +204,13 @@ def test_two_old_disks_do_not_withdraw_what_a_host_has_told_since() -> None:
     world.restart("h1")
     world.run_for(20_000)
 
-    assert isinstance(answer(world, "h1", ClaimAddress("c1", address, 28, 5_000, is_new=True)), InUseError)
+    refusal(world, "h1", ClaimAddress("c1", address, 28, 5_000, is_new=True), InUseError)
 
 
 def test_a_gateway_waits_for_an_owner_that_has_just_started() -> None:
     world, gateway = with_bridge()
     world.crash("h2")
-    world.crash("h3")
-    world.restart("h3")
-    world.run_for(100)
+    restart(world, "h3", run_ms=100)
 
     request = world.ask("h1", CheckGateway(gateway.at + 1))
     world.run_for(1_000)
@@ -232,7 +226,7 @@ def test_the_claim_of_a_user_waits_until_a_host_could_tell_of_its_new_gateway(is
     world.run_for(5_000)
     answer(world, "h3", CheckGateway(address))
 
-    assert "CNI has just asked" in str(answer(world, "h2", ClaimAddress("user:ann", address, 28, 2_000)))
+    refusal(world, "h2", ClaimAddress("user:ann", address, 28, 2_000), RequestTimeoutError, "CNI has just asked")
     claim = world.ask("h2", ClaimAddress("user:ann", address, 28, 20_000))
     world.run_for(5_000)
     look(world, *[address] * is_taken)
@@ -245,18 +239,18 @@ def test_no_user_claims_a_shared_gateway_on_a_host_from_which_it_has_just_gone()
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     look(world, address)
     for own in {address: OWN}, {}:
-        world.ask("h1", LookAround((), (), own, {}))
+        submit(world, "h1", LookAround((), (), own, {}))
 
-    assert "used by h3" in str(answer(world, "h1", ClaimAddress("user:ann", address, 28, 2_000)))
+    refusal(world, "h1", ClaimAddress("user:ann", address, 28, 2_000), InUseError, "used by h3")
 
 
 @pytest.mark.parametrize("taker", ["h1", "h3"])
 def test_no_host_takes_a_spare_address_without_its_lease_for_a_shared_gateway(taker: str) -> None:
     (world, _), address = with_bridge(), parse_address("10.0.0.2")
-    world.ask("h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
+    submit(world, "h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
     world.run_for(7_000)
 
-    assert "may be in use" in str(answer(world, taker, CheckGateway(address)))
+    refusal(world, taker, CheckGateway(address), NotReadyError, "may be in use")
 
 
 def test_conflicts_shows_the_gateway_of_a_pool_that_its_owner_has_issued_before_it_heard_of_the_pool() -> None:
@@ -288,13 +282,13 @@ def test_a_user_also_waits_on_a_host_that_has_the_gateway_which_another_one_is_t
 
 def test_an_address_without_its_lease_is_no_gateway_of_docker_nor_of_cni_while_its_host_is_silent() -> None:
     (world, _), address = with_bridge(), parse_address("10.0.0.2")
-    world.ask("h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
+    submit(world, "h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
     world.run_for(7_000)
     world.crash("h3")
     of_docker = ClaimAddress(gateway_id(world.address_range), address, 28, 5_000, labels={VIA: "docker"})
 
-    assert "in use without a lease" in str(answer(world, "h1", of_docker))
-    assert "may be in use" in str(answer(world, "h1", CheckGateway(address)))
+    refusal(world, "h1", of_docker, InUseError, "in use without a lease")
+    refusal(world, "h1", CheckGateway(address), NotReadyError, "may be in use")
 
 
 @pytest.mark.parametrize("taker", ["h2", "h3"])
@@ -304,7 +298,7 @@ def test_a_former_next_hop_is_no_gateway_that_a_host_can_take_back(taker: str) -
     had(world, "h2", vpn.at, "its next hop")
     world.crash("h1")
 
-    assert "h1 owns the gateway" in str(answer(world, taker, CheckGateway(vpn.at)))
+    refusal(world, taker, CheckGateway(vpn.at), NotReadyError, "h1 owns the gateway")
 
 
 def test_a_claim_inside_a_block_keeps_a_gateway_only_for_the_host_of_the_block() -> None:
@@ -314,25 +308,26 @@ def test_a_claim_inside_a_block_keeps_a_gateway_only_for_the_host_of_the_block()
     world.run_for(5_000)
 
     assert isinstance(answer(world, "h3", CheckGateway(address)), GatewayAllowed)
-    assert "net on h3 has it" in str(answer(world, "h1", CheckGateway(address)))
+    refusal(world, "h1", CheckGateway(address), InUseError, "net on h3 has it")
 
 
 def test_the_word_of_a_former_peer_does_not_turn_a_lost_spare_address_into_a_gateway() -> None:
     (world, _), address = with_bridge(), parse_address("10.0.0.2")
     look(world, address)
-    lose_disk(world, "h3")
-    world.ask("h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
+    world.run_for(SOON_MS)
+    lose_disk(world, "h3", down_ms=3_000, run_ms=15_000)
+    submit(world, "h3", LookAround((), (), {address: OWN}, {}, spare=frozenset([address])))
     world.run_for(7_000)
 
-    assert "may be in use" in str(answer(world, "h1", CheckGateway(address)))
+    refusal(world, "h1", CheckGateway(address), NotReadyError, "may be in use")
 
 
 def test_a_host_does_not_leave_while_a_holder_there_has_lost_its_lease() -> None:
     world, _ = with_bridge()
-    world.ask("h3", LookAround((), (), {}, {}, kept=frozenset([parse_address("10.0.0.2")])))
+    submit(world, "h3", LookAround((), (), {}, {}, kept=frozenset([parse_address("10.0.0.2")])))
 
-    assert "10.0.0.2 is in use here without a lease" in str(answer(world, "h3", Leave(20_000)))
-    assert isinstance(answer(world, "h3", Leave(20_000, drop_leases=True)), dict)
+    refusal(world, "h3", Leave(20_000), RequestError, "10.0.0.2 is in use here without a lease")
+    answer(world, "h3", Leave(20_000, drop_leases=True))
 
 
 @pytest.mark.parametrize("is_cut_off", [False, True])
@@ -349,7 +344,7 @@ def test_an_address_that_stays_on_a_host_is_its_own_as_soon_as_its_user_is_relea
     claim = ClaimAddress("user:bob", lease.at, 28, 5_000)
 
     for verb in claim, Apply(Plan(group={"db": Group((f"{lease.address}/28",))})):
-        assert "is used by h3" in str(answer(world, "h1", verb))
+        refusal(world, "h1", verb, InUseError, "is used by h3")
 
     world.network.mend_all()
     look(world)
@@ -368,7 +363,7 @@ def test_the_rest_of_a_new_gateway_is_not_lost_with_its_grant() -> None:
     world.drop_next(Grant)
     claim = ClaimAddress("web", address, 28, 10_000, is_new=True)
 
-    assert not isinstance(answer(world, "h3", claim), Leased)
+    refusal(world, "h3", claim, RequestTimeoutError)
 
     world.run_for(20_000)
     leased(answer(world, "h3", claim))
@@ -382,7 +377,7 @@ def test_no_container_gets_the_address_of_a_released_user_that_a_departed_host_h
     answer(world, "h1", Release("user:ann"))
     world.run_for(40_000)
 
-    got = [answer(world, "h1", Allocate(f"c{number}", None, 3_000)) for number in range(14)]
+    got = [answer(world, "h1", Allocate(f"c{number}", None, 3_000), may_fail=NoSpaceError) for number in range(14)]
 
     assert {*range(*world.address_range.issuable)} - {one.lease.at for one in got[:-1]} == {lease.at}
     assert not isinstance(got[-1], Leased)
@@ -391,11 +386,11 @@ def test_no_container_gets_the_address_of_a_released_user_that_a_departed_host_h
 def test_no_user_gets_a_released_address_that_is_on_two_hosts() -> None:
     world = World(address_range="10.0.0.0/28", copies=2, checked=False)
     lease = leased(answer(world, "h1", Allocate("user:ann", None, 20_000)))
-    world.ask("h1", LookAround((), (), {lease.at: OWN}, {}))
+    submit(world, "h1", LookAround((), (), {lease.at: OWN}, {}))
     look(world, lease.at)
     answer(world, "h1", Release("user:ann"))
 
-    assert "used by h1 and h3" in str(answer(world, "h1", ClaimAddress("user:bob", lease.at, 28, 5_000)))
+    refusal(world, "h1", ClaimAddress("user:bob", lease.at, 28, 5_000), InUseError, "used by h1 and h3")
 
 
 def test_the_rest_of_a_new_gateway_goes_on_when_a_range_is_added_over_it() -> None:
@@ -404,7 +399,9 @@ def test_the_rest_of_a_new_gateway_goes_on_when_a_range_is_added_over_it() -> No
 
     answer(world, "h1", AddRange(network, 9_000))
 
-    answers = [answer(world, "h1", Allocate(f"c{number}", network, 2_000)) for number in range(6)]
+    answers = [
+        answer(world, "h1", Allocate(f"c{number}", network, 2_000), may_fail=RequestTimeoutError) for number in range(6)
+    ]
     assert {one.lease.at - network.start for one in answers if isinstance(one, Leased)} == {2, 3, 4, 5, 6}
 
 
@@ -414,9 +411,9 @@ def test_no_new_container_gets_the_gateway_of_a_pool_however_that_is_written(tex
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     answer(world, "h1", Apply(Plan(pool={"lan": Pool("fd00::/120", gateway=text)})))
 
-    refusal = answer(world, "h1", ClaimAddress("web", parse_address("fd00::a"), 120, 5_000, is_new=True))
+    error = refusal(world, "h1", ClaimAddress("web", parse_address("fd00::a"), 120, 5_000, is_new=True), InUseError)
 
-    assert "is the gateway of the pool lan" in str(refusal)
+    assert "is the gateway of the pool lan" in str(error)
 
 
 @pytest.mark.parametrize("is_cut_off", [False, True])
@@ -430,7 +427,7 @@ def test_no_address_of_a_spare_block_becomes_the_gateway_of_a_pool_unnoticed(is_
     block = leased(answer(world, "h1", AllocateBlock(spare_id("lan", 1), 30, None, 5_000)))
     gateway = str(block.address + 2)
 
-    applied = answer(world, "h2", Apply(Plan(pool={"lan": Pool("10.0.0.0/24", gateway=gateway)})))
+    applied = answer_or_refusal(world, "h2", Apply(Plan(pool={"lan": Pool("10.0.0.0/24", gateway=gateway)})))
 
     if is_cut_off:
         world.mend("h1", "h2")
@@ -444,14 +441,14 @@ def test_no_address_of_a_spare_block_becomes_the_gateway_of_a_pool_unnoticed(is_
 def test_a_gateway_that_a_host_has_chosen_is_in_conflict_if_it_is_named_elsewhere(other: str) -> None:
     world, subnet = World(checked=False), parse_cidr("10.0.0.0/24")
     own = leased(answer(world, "h1", Allocate(gateway_id(subnet), None, 5_000, class_="static", labels={VIA: "cni"})))
-    world.ask("h1", LookAround((), (), {own.at: OWN}, {}))
+    submit(world, "h1", LookAround((), (), {own.at: OWN}, {}))
     world.run_for(7_000)
     assert not in_doubt(world, "h1")
 
     if "pool" in other:
         answer(world, "h2", Apply(Plan(pool={"lan": Pool(str(subnet), gateway=str(own.address))})))
     else:
-        world.ask("h2", LookAround((), (), {own.at: OWN}, {}))
+        submit(world, "h2", LookAround((), (), {own.at: OWN}, {}))
     world.run_for(7_000)
     assert other in str(answer(world, "h1", ShowConflicts()))
 

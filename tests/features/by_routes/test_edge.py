@@ -13,7 +13,8 @@ from tempfile import TemporaryDirectory
 from threading import Barrier
 
 import pytest
-from lab import RINGIPAM, Host, Lab, leases_of, run, until
+from daemons import answer, until, warnings
+from lab import RINGIPAM, Host, Lab, leases_of, run
 from routingdaemons import Daemons, stopped
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("bird") is None, reason="needs bird")]
@@ -112,8 +113,8 @@ def site(shared_site: Site) -> Site:
         shared_site.daemons.resume(host.namespace)
         if host.daemon is None:
             host.launch("--routes", "off", *shared_site.peers_of(host))
-        for lease in leases_of(host):
-            host.http("DELETE", f"/v1/leases/{lease['id']}")
+        for holder in {lease["id"] for lease in leases_of(host)}:
+            answer(host, "DELETE", f"/v1/leases/{holder}")
     until("no route is left", lambda: not any(map(shared_site.routed, shared_site.hosts)), 60)
     return shared_site
 
@@ -140,7 +141,7 @@ def test_r5_addresses_chosen_at_the_same_moment_are_unique_and_lead_to_their_hos
     until("all hosts know them", lambda: all(set(found) <= site.routed(host) for host in site.hosts), 30)
     for host in site.hosts:
         for number in range(EACH):
-            host.http("DELETE", f"/v1/leases/c{host.number}-{number}")
+            answer(host, "DELETE", f"/v1/leases/c{host.number}-{number}")
     until("they are free again", lambda: not any(map(site.routed, site.hosts)), 30)
 
 
@@ -260,7 +261,8 @@ def test_a_member_keeps_its_address_although_its_routes_do_not_arrive(site: Site
     with site.daemons.frozen(second.namespace):
         first.cli("claim", "early", "10.60.1.8/25")
 
-        _, refusal = second.fails("claim", "late", "10.60.1.8/25")
+        status, refusal = second.fails("claim", "late", "10.60.1.8/25")
+    assert status != 0
 
     first.cli("release", "early")
     assert "in use by early on h1" in refusal
@@ -381,12 +383,12 @@ def test_r1_containers_get_such_addresses_by_cni_without_any_ring(tmp_path: Path
         assert cni(host, "ADD", ipam)["ips"] == added["ips"]
         first = addresses[0].partition("/")[0]
         full = [{"subnet": "10.61.0.0/24", "rangeStart": first, "rangeEnd": first}]
-        refused = cni(host, "ADD", {**ipam, "ranges": [full, ranges[1]]}, container="c2")
+        refused = cni(host, "ADD", {**ipam, "ranges": [full, ranges[1]]}, container="c2", is_done=False)
         assert "no free address in 10.61.0.0/24" in refused["msg"]
         assert len(own_routes(host)) == 3, "all or none"
         cni(host, "DEL", ipam)
         assert run(*host.inside, "ip", "route", "show", "proto", "201") == ""
-        wrong = cni(host, "ADD", {**ipam, "uniqueBy": "rings"})
+        wrong = cni(host, "ADD", {**ipam, "uniqueBy": "rings"}, is_done=False)
         assert "ipam.uniqueBy is ring or routes" in wrong["msg"]
 
 
@@ -407,7 +409,8 @@ def test_an_address_is_free_again_although_the_kernel_did_not_tell(tmp_path: Pat
         for command in ("link add gone type veth peer name end", "link set end up", "link set gone up"):
             run(*host.inside, "ip", *command.split())
         run(*host.inside, "ip", "-6", "route", "add", ticket, "dev", "gone", "proto", "bird")
-        assert "in use" in cni(host, "ADD", ipam)["msg"] or "no free" in cni(host, "ADD", ipam)["msg"]
+        said = cni(host, "ADD", ipam, is_done=False)["msg"]
+        assert "in use" in said or "no free" in said
         run(*host.inside, "ip", "link", "set", "gone", "down")
 
         assert cni(host, "ADD", ipam)["ips"][0]["address"] == "10.61.0.9/24"
@@ -418,13 +421,16 @@ def own_routes(host: Host) -> list[str]:
     return run(*host.inside, "ip", "-6", "route", "show", "proto", "201").splitlines()
 
 
-def cni(host: Host, command: str, ipam: object, container: str = "c1") -> dict[str, list[dict[str, str]]]:
+def cni(
+    host: Host, command: str, ipam: object, container: str = "c1", *, is_done: bool = True
+) -> dict[str, list[dict[str, str]]]:
     """Call the plugin as the CNI program does."""
     variables = {"COMMAND": command, "CONTAINERID": container, "NETNS": "/run/netns/none", "IFNAME": "eth0"}
     head = "".join(f"CNI_{key}={value}\0" for key, value in variables.items())
     config = {"cniVersion": "1.0.0", "name": "edge", "type": "ptp", "ipam": ipam}
-    _, answer = host.http("POST", "/v1/cni", f"{head}\0{json.dumps(config)}")
-    found: dict[str, list[dict[str, str]]] = json.loads(answer or "{}")
+    status, text = host.http("POST", "/v1/cni", f"{head}\0{json.dumps(config)}")
+    found: dict[str, list[dict[str, str]]] = json.loads(text or "{}")
+    assert (status == 200) == is_done, text
     return found
 
 
@@ -470,7 +476,8 @@ def test_a_host_takes_no_gateway_that_a_container_of_a_member_has(site: Site) ->
     ipam = {"type": "ringipam", "pool": "edge", "gateway": gateway}
     network = {"cniVersion": "1.0.0", "name": "edge", "type": "ptp", "ipam": ipam}
 
-    _, answer = site.hosts[1].http("POST", "/v1/cni", f"{environment}\0{json.dumps(network)}")
+    status, answer = site.hosts[1].http("POST", "/v1/cni", f"{environment}\0{json.dumps(network)}")
+    assert status != 200
 
     site.hosts[0].cli("release", "first")
     assert f"{gateway} cannot be the gateway: first on h1 has it" in answer
@@ -485,9 +492,9 @@ def test_a_host_takes_no_gateway_of_which_only_a_ticket_shows_that_a_member_has_
     others[0].launch("--routes", "off", *site.peers_of(others[0]))
     until("the ticket has arrived", lambda: gateway in site.routed(others[0]) and site.tickets(others[0]))
 
-    answer = cni(others[0], "ADD", {"type": "ringipam", "pool": "edge", "gateway": gateway})
+    refused = cni(others[0], "ADD", {"type": "ringipam", "pool": "edge", "gateway": gateway}, is_done=False)
 
-    assert f"h1 or h3 may have the gateway {gateway} by routes" in answer["msg"]
+    assert f"h1 or h3 may have the gateway {gateway} by routes" in refused["msg"]
 
 
 def test_an_address_whose_lease_was_lost_is_not_issued_from_a_range_that_is_added(tmp_path: Path) -> None:
@@ -500,7 +507,7 @@ def test_an_address_whose_lease_was_lost_is_not_issued_from_a_range_that_is_adde
         host.stop(signal.SIGKILL)
         shutil.rmtree(host.data)
         host.launch("--init", "alone")
-        until("it names the address", lambda: "has lost the lease" in str(host.view("status")["warnings"]), 30)
+        until("it names the address", lambda: "has lost the lease" in warnings(host), 30)
         run(*host.inside, "ip", "route", "add", "unreachable", "10.61.0.0/30", "proto", "201", "metric", "6783")
 
         assert host.http("POST", "/v1/ranges", json.dumps({"range": "10.61.0.0/29"}))[0] == 200

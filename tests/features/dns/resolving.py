@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from lab import entering, until
+from daemons import until
+from lab import entering
 
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.namespaces import inside

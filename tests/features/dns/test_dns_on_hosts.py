@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from lab import entering, run, until
+from lab import entering, run
 from resolving import OUTSIDE, OUTSIDE_ADDRESS, SERVER, dig, short, upstream
 
 from ringipam.kernel.namespaces import inside
@@ -22,6 +22,7 @@ from ringipam.kernel.namespaces import inside
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
+from daemons import answer, until, warnings
 from engines import CONTAINERS_CONF, Podman, install_ours, install_standard_plugins
 from libcni import Attachment, Runtime
 from machine import Machine, Site, missing, powered
@@ -62,7 +63,7 @@ def test_dig_finds_the_names_of_both_hosts_and_of_the_outside(site: Site, tmp_pa
     web = h2.allocate("web").partition("/")[0]
     web6 = h2.cli("allocate", "web", "--subnet", "fd00:32::/48").partition("/")[0]
     for number in range(100):
-        h2.http("POST", "/v1/leases", json.dumps({"id": f"{number:064}", "labels": {"dns": "many"}}))
+        answer(h2, "POST", "/v1/leases", json.dumps({"id": f"{number:064}", "labels": {"dns": "many"}}))
     until("all names are known", lambda: len(short(ask, "+tcp", "many")) == 100)
     assert (short(ask, f"WeB.{DOMAIN.upper()}"), short(ask, "web", "AAAA")) == ([web], [web6])
     assert short(ask, "-x", web) == short(ask, "-x", web6) == [f"web.{DOMAIN}."]
@@ -187,5 +188,5 @@ def test_a_host_of_release_0_3_loses_no_link_and_is_named(site: Site, tmp_path: 
     time.sleep(60)
 
     assert connections().split()[-2:] == before
-    assert "DNS lacks the names of h2" in str(h1.view("status")["warnings"])
+    assert "DNS lacks the names of h2" in warnings(h1)
     assert [one["name"] for one in h1.view("dns")["records"]] == ["new"]

@@ -13,12 +13,13 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from lab import RINGIPAM, entering, run, until
+from lab import RINGIPAM, entering, run
 from resolving import OUTSIDE, OUTSIDE_ADDRESS, SERVER, dig, short, upstream
 from support.lookers import build_lookers
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 
+from daemons import until, warnings
 from machine import Machine, Running, Site, missing, powered
 
 LACKING = missing("dig", "dnsmasq", "iptables", "nft", "gcc", "musl-gcc")
@@ -52,10 +53,6 @@ def container(machine: Machine, bridge: str, subnet: str) -> partial[str]:
 
 def dns(machine: Machine, *arguments: str):
     return json.loads(machine.run(*RINGIPAM, "dns", *arguments, "--yes", "--json", "--socket", str(machine.socket)))
-
-
-def warnings(machine: Machine) -> str:
-    return str(machine.view("status")["warnings"])
 
 
 def test_the_hosts_questions_never_go_to_a_server_on_the_host(site: Site, tmp_path: Path) -> None:

@@ -15,7 +15,8 @@ from support.lookers import build_lookers
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "docker"))
 
-from dockerlab import IMAGE, DockerLab, Host, missing, speak, until
+from daemons import answer, until, warnings
+from dockerlab import IMAGE, DockerLab, Host, missing, speak
 
 LACKING = missing() or ", ".join(name for name in ("dig", "dnsmasq", "iptables", "musl-gcc") if not shutil.which(name))
 pytestmark = [pytest.mark.feature("routes"), pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -32,7 +33,7 @@ def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[DockerLab]:
             host.options = "--dns", "--dns-domain", "Weave.Local.", "--watch", "none"
             host.start_ringipam(wait=False)
         for host in lab.hosts:
-            until(f"ringipam answers: {host.log}", host.answers)
+            until(f"ringipam answers: {host.log}", host.answers, 60)
         yield lab
 
 
@@ -86,29 +87,29 @@ def test_a_container_of_a_plain_docker_run_answers_ping_by_its_name_from_another
         return all("NXDOMAIN" in dig(host.enter, f"{name}.weave.local") for host in lab.hosts)
 
     shell = start(h1, "-h", "shell.weave.local")
-    until("it answers", lambda: pings(h2, client, "shell"))
+    until("it answers", lambda: pings(h2, client, "shell"), 60)
     assert h1.address(shell, "bridge").startswith(blocks(h1)[0].removesuffix("0/24"))
     assert OUTSIDE_ADDRESS in h2.docker("exec", client, "busybox", "nslookup", "-type=a", OUTSIDE, SERVER)
     h1.docker("rm", "-f", shell)
-    until("its name is gone", lambda: is_gone("shell"))
+    until("its name is gone", lambda: is_gone("shell"), 60)
 
     h1.network("shop")
     start(h1, "--network", "shop", "--name", "shop_db_1", "--network-alias", "db")
-    until("a container of the driver answers", lambda: pings(h2, client, "db") and pings(h2, client, "shop_db_1"))
+    until("a container of the driver answers", lambda: pings(h2, client, "db") and pings(h2, client, "shop_db_1"), 60)
     h1.docker("rename", "shop_db_1", "store")
-    until("it has its new name", lambda: is_gone("shop_db_1") and pings(h2, client, "store"))
+    until("it has its new name", lambda: is_gone("shop_db_1") and pings(h2, client, "store"), 60)
 
     start(h1, "--name", "brief")
-    until("it has its name", lambda: pings(h2, client, "brief"))
+    until("it has its name", lambda: pings(h2, client, "brief"), 60)
     h1.stop_ringipam()
     h1.docker("rm", "-f", "brief")
     h1.start_ringipam()
-    until("only the other container has a name", lambda: is_gone("brief") and pings(h2, client, "store"))
+    until("only the other container has a name", lambda: is_gone("brief") and pings(h2, client, "store"), 60)
 
     start(h1, "--name", "last")
-    until("it has its name", lambda: pings(h2, client, "last"))
+    until("it has its name", lambda: pings(h2, client, "last"), 60)
     h1.end_docker()
-    until("names end with their engine", lambda: is_gone("last"))
+    until("names end with their engine", lambda: is_gone("last"), 60)
     h1.start_docker(is_plain=True)
     h1.docker("start", "last")
     until("a name comes without a further event", lambda: pings(h2, client, "last"), 30)
@@ -161,10 +162,7 @@ def test_the_file_of_docker_keeps_all_else_and_the_operators_bridge_is_left_alon
     shutil.rmtree(host.directory / "ringipam")
     host.start_ringipam()
 
-    def warnings() -> str:
-        return str(speak(str(host.socket), "GET", "/v1/status")[1]["warnings"])
-
-    until("it warns of the lost lease", lambda: "default bridge has no lease for 10.1.0.0/26" in warnings())
+    until("it warns of the lost lease", lambda: "default bridge has no lease for 10.1.0.0/26" in warnings(host), 60)
     assert (does(host, "connect-docker")["changed"], blocks(host)) == (False, ["10.1.0.0/26"])
 
     write(host, host.enter("cat", CONFIG).replace(f'"{SERVER}"', f'"{SERVER}", "198.51.100.2"'))
@@ -185,10 +183,10 @@ def test_an_internal_network_stays_closed_to_other_hosts_and_has_no_names_there(
     far, closed = h1.container("far", "front"), h2.container("db", "back")
     web = h2.container("web", "front")
     h2.docker("network", "connect", "back", "web")
-    speak(str(h2.socket), "POST", "/v1/leases", b'{"id": "setup"}')
+    answer(h2, "POST", "/v1/leases", '{"id": "setup"}')
 
-    until("an ordinary network is open", lambda: pings(h1, "far", web))
-    until("its containers have names", lambda: web in dig(h1.enter, "web.weave.local"))
+    until("an ordinary network is open", lambda: pings(h1, "far", web), 60)
+    until("its containers have names", lambda: web in dig(h1.enter, "web.weave.local"), 60)
 
     assert not pings(h1, "far", closed)
     assert not pings(h2, "db", far)
@@ -215,17 +213,14 @@ def test_containers_keep_dockers_former_server_and_a_network_without_a_way_is_na
         options = "--rm", "--network", network, "-v", f"{tmp_path}/lookers:/lookers"
         return host.docker("run", *options, IMAGE, "sh", "-c", script).splitlines()
 
-    until("db has its name", lambda: "NOERROR" in dig(host.enter, "db.weave.local"))
+    until("db has its name", lambda: "NOERROR" in dig(host.enter, "db.weave.local"), 60)
     assert finds("bridge", "db", 15) == [host.address("db", "bridge")] * 30
     with upstream(f"{lab.prefix}-sw", company, tmp_path / "company", "203.0.113.7"):
         assert finds("bridge", OUTSIDE) == finds("plain", OUTSIDE) == ["203.0.113.7"] * 2
         assert finds("host", OUTSIDE) == [OUTSIDE_ADDRESS] * 2
 
-    def warnings() -> str:
-        return str(speak(str(host.socket), "GET", "/v1/status")[1]["warnings"])
-
     host.docker("network", "create", "-d", "macvlan", "-o", "parent=eth0", "--subnet", "203.0.113.0/24", "lan")
-    until("status names the network", lambda: "network lan uses macvlan" in warnings())
+    until("status names the network", lambda: "network lan uses macvlan" in warnings(host), 60)
     done = does(host, "connect-docker")
     assert (done["dns"], "lan uses macvlan" in str(done["warnings"])) == ([SERVER, company], True)
-    assert "macvlan" not in warnings()
+    assert "macvlan" not in warnings(host)

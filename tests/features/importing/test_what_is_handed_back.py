@@ -7,8 +7,9 @@ from unittest.mock import MagicMock
 
 import pytest
 from support.former_machines import with_a_machine
-from support.holders import answer, leased
+from support.holders import leased
 from support.two_rings import give_up, two_rings, user_outside
+from support.verbs import answer
 
 from ringipam.api.leases import Allocate, LeaseList, Leases
 from ringipam.api.views import ShowStatus

@@ -5,7 +5,8 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Sequence
 
-from lab import RINGIPAM, Host, Lab, run, until
+from daemons import until
+from lab import RINGIPAM, Host, Lab, run
 
 POOL = "192.168.77.128/25"
 PLAN = f"""

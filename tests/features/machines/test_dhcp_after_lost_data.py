@@ -10,8 +10,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from daemons import until
 from dhcpclients import Nic
-from lab import RINGIPAM, Host, Lab, until
+from lab import RINGIPAM, Host, Lab
 from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, serving, told
 
 from ringipam.features.machines.dnsmasq import find_readers

@@ -14,8 +14,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
+from daemons import until
 from dhcpclients import Nic
-from lab import RINGIPAM, Host, Lab, entering, run, until
+from lab import RINGIPAM, Host, Lab, entering, run
 from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, serving, told
 
 pytestmark = [

@@ -7,7 +7,8 @@ import shutil
 from collections.abc import Callable, Iterator
 
 import pytest
-from lab import Host, Lab, run, until
+from daemons import answer, until
+from lab import Host, Lab, run
 
 from ringipam import Client, InUseError
 from ringipam.cli import main
@@ -113,7 +114,7 @@ def test_the_library_and_http(hosts: list[Host]) -> None:
         assert h2.http("DELETE", "/v1/names/db")[0] == 409
 
         client.release("two")
-        h2.http("DELETE", "/v1/leases/one")
+        answer(h2, "DELETE", "/v1/leases/one")
         assert client.remove_names("db")["set"] == "db"
 
 

@@ -8,7 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 
-from lab import run, until
+from daemons import until
+from lab import run
 
 WAIT_S = 60
 

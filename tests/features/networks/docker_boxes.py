@@ -13,7 +13,8 @@ from boxes import WAIT_S, Box
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "docker"))
 
-from dockerlab import IMAGE, CommandError, DockerLab, Host, missing, run, speak, until
+from daemons import answer, until
+from dockerlab import IMAGE, CommandError, DockerLab, Host, missing, run, speak
 
 __all__ = ["CommandError", "Host", "speak"]
 
@@ -37,11 +38,11 @@ def docker_hosts(second: Path | None = None) -> Iterator[Pair]:
             host.start_docker(is_plain=True)
             host.import_image()
         for host in lab.hosts:
-            until(f"{host.name} answers", host.answers)
-        speak(str(h1.socket), "POST", "/v1/prime", b"{}")
+            until(f"{host.name} answers", host.answers, 60)
+        answer(h1, "POST", "/v1/prime", "{}")
         for host in lab.hosts:
-            until(f"{host.name} has met the other", lambda one=host: view(one, "status")["peers"]["alive"])
-        until("both know the whole ring", lambda: view(h1, "ring") == view(h2, "ring"))
+            until(f"{host.name} has met the other", lambda one=host: view(one, "status")["peers"]["alive"], 60)
+        until("both know the whole ring", lambda: view(h1, "ring") == view(h2, "ring"), 60)
         yield h1, h2
 
 

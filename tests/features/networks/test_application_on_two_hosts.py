@@ -12,8 +12,8 @@ from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
+from daemons import until
 from debians import DOCKER_28, MARKS, OUTSIDE, Debian, Hosts, build_package, example, listing, two_hosts, type_example
-from lab import until
 
 pytestmark = [*MARKS, pytest.mark.feature("setup", "routes", "dns")]
 PAGE = "docs/application.md"

@@ -10,9 +10,10 @@ from itertools import permutations
 from pathlib import Path
 
 import pytest
+from daemons import until
 from hypothesis import Phase, find, given, settings
 from hypothesis import strategies as st
-from lab import Lab, entering, run, until
+from lab import Lab, entering, run
 from reaching import opened, unreached
 from verdict_model import RANGES, Cluster, Container, own_address
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from boxes import WAIT_S, Box, open_among
 from docker_boxes import MARKS, CommandError, Host, Pair, await_network, box_of, docker_hosts, ringipam, start, view
-from lab import until
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
+from daemons import until
 from release import Release
 
 pytestmark = MARKS

@@ -8,8 +8,9 @@ from itertools import permutations
 
 import pytest
 from boxes import WAIT_S, Box, open_among
+from daemons import until
 from docker_boxes import MARKS, CommandError, Pair, await_network, box_of, docker_hosts, ringipam, speak, start
-from lab import run, until
+from lab import run
 
 pytestmark = MARKS
 FRONT, MOVING = "10.32.16.0/24", "10.32.16.77"

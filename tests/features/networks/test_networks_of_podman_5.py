@@ -6,8 +6,8 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from daemons import until
 from debians import MARKS, OUTSIDE, PODMAN_5, Debian, build_package, two_hosts
-from lab import until
 
 pytestmark = [*MARKS, pytest.mark.feature("setup", "routes", "dns", "podman")]
 WAIT_S = 90

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 from boxes import WAIT_S, Box, open_among
-from lab import RINGIPAM, entering, rings_equal, run, until
+from lab import RINGIPAM, entering, rings_equal, run
 from rulesets import drop_foreign_addresses
 
 from ringipam import Client
@@ -25,6 +25,7 @@ from ringipam.kernel.wireguard import is_in_kernel
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 
+from daemons import answer, until
 from engines import install_ours, install_standard_plugins
 from libcni import Attachment, PluginError, Runtime
 from machine import Machine, Site, missing, powered
@@ -81,7 +82,7 @@ def launched(directory: Path, *options: str) -> Iterator[Site]:
             launch(site, machine, *options)
         for machine in site.machines:
             until(f"{machine.name} answers", machine.answers, WAIT_S)
-        site.machines[0].http("POST", "/v1/prime", "{}")
+        answer(site.machines[0], "POST", "/v1/prime", "{}")
         for machine in site.machines:
             until(f"{machine.name} has met the others", lambda one=machine: one.alive() == 2, WAIT_S)
         until("all know the whole ring", lambda: rings_equal(site.machines), WAIT_S)

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from lab import Host, run, until
+from daemons import until
+from lab import Host, run
 
 PROGRAMS = ("etcd", "kube-apiserver", "kubectl")
 PORT = 6443

@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 from control_plane import PROGRAMS, ControlPlane, control_plane
-from lab import RINGIPAM, START_S, Host, Lab, assert_no_address_twice, until
+from daemons import until, warnings
+from lab import RINGIPAM, START_S, Host, Lab, assert_no_address_twice
 
 LACKING = ", ".join(program for program in PROGRAMS if shutil.which(program) is None)
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -65,13 +66,13 @@ def register(plane: ControlPlane, *hosts: Host) -> None:
     plane.add_nodes({host.name: host.address for host in hosts})
 
 
-def warnings(host: Host, word: str = "Node") -> list[str]:
-    return [text for text in host.view("status")["warnings"] if word in text]
-
-
 def until_warned(host: Host, text: str, timeout_s: float = 90) -> None:
     """Wait until this is the only warning about Nodes."""
-    until(f"{host.name} warns: {text}", lambda: [text in one for one in warnings(host)] == [True], timeout_s)
+    until(
+        f"{host.name} warns: {text}",
+        lambda: [text in one for one in warnings(host, "Node").splitlines()] == [True],
+        timeout_s,
+    )
 
 
 def peers(host: Host) -> dict[str, dict]:
@@ -109,7 +110,7 @@ def test_a_seed_says_why_it_cannot_list_the_nodes_and_forms_the_ring_once_it_can
     plane.add_nodes({"h1": h1.address, "h2": h2.address, "starting": ""})
     launch(plane, h2, init="seed=h1")
     h2.allocate("pod", 60)
-    until("no host warns", lambda: not warnings(h1) and not warnings(h2), 60)
+    until("no host warns", lambda: not warnings(h1, "Node") and not warnings(h2, "Node"), 60)
 
     authority.unlink()
     h2.stop()

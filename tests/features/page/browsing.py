@@ -12,7 +12,8 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from random import Random
 
-from lab import Host, Lab, until
+from daemons import until
+from lab import Host, Lab
 from PIL import Image
 from playwright.sync_api import Browser, Page, sync_playwright
 

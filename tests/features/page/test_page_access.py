@@ -129,7 +129,7 @@ def test_another_page_cannot_use_a_session(served, headers):
 def test_a_session_ends_when_its_user_signs_out_and_with_its_token(served):
     leaves, stays, revoked = served.sign_in(READ), served.sign_in(READ), served.sign_in(OTHER)
 
-    served.ask("DELETE", "/session", cookie=leaves)
+    assert served.ask("DELETE", "/session", cookie=leaves).status == 200
     token_file(served.read_file, READ)
     end = time.monotonic() + 20
     while served.ask("GET", "/healthz", OTHER).status == 200 and time.monotonic() < end:

@@ -26,7 +26,7 @@ from browsing import (
     set_theme,
     sign_in,
 )
-from lab import until
+from daemons import until
 from playwright.sync_api import expect
 
 from ringipam import Client

@@ -11,7 +11,8 @@ from ipaddress import IPv4Address
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from browsing import CHROMIUM, DESKTOP, PHONE, TOKEN, URL, open_browser, photograph, send, sign_in
-from lab import run, until
+from daemons import until
+from lab import run
 from playwright.sync_api import expect
 from tunnelling import MARKS, tunnel_lab
 

@@ -11,10 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from lab import RINGIPAM, until
+from lab import RINGIPAM
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 
+from daemons import until, warnings
 from engines import CONTAINERS_CONF, Podman
 from machine import Machine, missing, powered
 
@@ -98,7 +99,7 @@ def test_a_block_stays_leased_while_podman_has_it_and_is_leased_again_if_it_is_l
     (warning,) = until("a warning", lambda: [one for one in machine.view("status")["warnings"] if "Podman" in one])
     assert "no lease for 10.32.0.0/26 and fd00:32::/64" in warning
     assert does(machine, "create", "web") == made | {"changed": False}
-    until("the warning ends", lambda: "Podman" not in str(machine.view("status")["warnings"]))
+    until("the warning ends", lambda: "Podman" not in warnings(machine))
 
     podman("network", "rm", "web")
     podman("network", "create", "--subnet", "10.32.0.0/27", "mine")

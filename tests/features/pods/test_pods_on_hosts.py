@@ -14,12 +14,13 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 import pytest
-from lab import RINGIPAM, assert_no_address_twice, run, until
+from lab import RINGIPAM, assert_no_address_twice, run
 from support.repeating import twice
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
+from daemons import answer, until
 from engines import Podman, install_ours, install_standard_plugins
 from libcni import Attachment, PluginError, Runtime
 from machine import Machine, Site, missing, powered
@@ -45,7 +46,7 @@ def apply(machine: Machine, plan: str) -> None:
 
 def launch(site: Site, plan: str) -> None:
     site.launch_all("--init", f"consensus={len(site.machines)}", "--iprange", RANGE6)
-    site.machines[0].http("POST", "/v1/prime", "{}")
+    answer(site.machines[0], "POST", "/v1/prime", "{}")
     apply(site.machines[0], plan)
     for machine in site.machines:
         until(f"{machine.name} has the plan", lambda one=machine: one.view("plan")["plan"])

@@ -9,13 +9,14 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 import pytest
-from lab import RINGIPAM, run, until
+from lab import RINGIPAM, run
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 sys.path.insert(0, str(Path(__file__).parents[2] / "docker"))
 
 import dockerlab
+from daemons import until
 from engines import install_ours, install_standard_plugins
 from libcni import Attachment, PluginError, Runtime
 from machine import Machine, missing, powered

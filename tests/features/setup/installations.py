@@ -16,7 +16,8 @@ import sysconfig
 from pathlib import Path
 from typing import Any
 
-from lab import Host, ask, run
+from daemons import ask
+from lab import Host, run
 from terminals import Terminal
 
 import ringipam

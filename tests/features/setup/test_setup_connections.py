@@ -9,8 +9,9 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from daemons import ask, until
 from installations import ENVIRONMENT, PYTHON, Installation, result
-from lab import Lab, ask, until
+from lab import Lab
 
 from ringipam.features import FEATURES
 

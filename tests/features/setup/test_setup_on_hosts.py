@@ -13,8 +13,9 @@ from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
 import pytest
+from daemons import until
 from installations import Installation, refusal, result
-from lab import Lab, run, until
+from lab import Lab, run
 from rulesets import drop_foreign_addresses
 
 from ringipam.features import FEATURES

@@ -15,7 +15,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from lab import Host, Lab, entering, fill, leases_of, run, until
+from daemons import until, warnings
+from lab import Host, Lab, entering, fill, leases_of, run
 from support.repeating import twice
 
 from ringipam.features.virtual.host import LEFTOVER_S
@@ -154,7 +155,7 @@ def test_status_does_not_warn_that_the_pool_lies_in_the_network_of_the_hosts(sit
     host = site.lab.hosts[0]
 
     assert "which overlaps" in host.log, "as there was no plan at the start"
-    assert "which overlaps" not in str(host.view("status")["warnings"])
+    assert "which overlaps" not in warnings(host)
 
 
 def test_an_address_of_a_stranger_is_left_alone_and_shown(site: Site) -> None:
@@ -306,7 +307,7 @@ def test_a_host_that_only_votes_now_says_that_it_cannot_remove_its_spare_address
 
         host.launch("--voter")
 
-        until("it says so", lambda: "cannot remove its spare addresses" in str(host.view("status")["warnings"]))
+        until("it says so", lambda: "cannot remove its spare addresses" in warnings(host))
         assert on_interfaces(host)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -33,14 +32,6 @@ def secret_file(path, token):
     path.touch(0o600)
     path.write_text(token)
     return path
-
-
-def until(condition):
-    for _ in range(1_000):
-        if condition():
-            return
-        time.sleep(0.03)
-    raise AssertionError("it did not happen")
 
 
 class Served:

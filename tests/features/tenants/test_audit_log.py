@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 import trio
-from tenant_daemons import SHARED, Served, until
+from daemons import until
+from tenant_daemons import SHARED, Served
 
 from ringipam.features.tenants.audit import Audit
 from ringipam.features.tenants.logfiles import LogFiles, Position
@@ -74,12 +75,12 @@ def test_refusals_are_recorded_but_reads_strangers_and_runtimes_are_not(served):
     _, start = served.audit()
     counted = served.operator.audit(after=start)["unauthorized"]
 
-    served.ask("POST", "/v1/leases", reader, {"id": "c"})
-    served.ask("POST", "/v1/leave", tenant)
-    served.ask("POST", "/v1/leases", tenant, {"id": "a b"})
+    assert served.ask("POST", "/v1/leases", reader, {"id": "c"}).status == 403
+    assert served.ask("POST", "/v1/leave", tenant).status == 403
+    assert served.ask("POST", "/v1/leases", tenant, {"id": "a b"}).status == 400
     served.operator.allocate("c")
-    served.ask("POST", "/v1/leases", "wrong", {"id": "c"})
-    served.ask("GET", "/v1/status", reader)
+    assert served.ask("POST", "/v1/leases", "wrong", {"id": "c"}).status == 401
+    assert served.ask("GET", "/v1/status", reader).status == 200
     served.operator.tokens()
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(30)
@@ -103,7 +104,7 @@ def test_what_a_caller_sends_stays_text_on_one_short_line(served, capsys):
 
     for body in bodies:
         assert served.ask("POST", "/v1/leases", token, body).status == 400
-    served.ask("DELETE", "/v1/leases/%1B%0A?lease=%ff%0D", token)
+    assert served.ask("DELETE", "/v1/leases/%1B%0A?lease=%ff%0D", token).status == 400
 
     lines, _ = served.audit(start)
     assert len(lines) == len(bodies) + 1
@@ -131,7 +132,7 @@ def test_follow_prints_new_lines(served):
         try:
             for holder in "earlier", "later":
                 served.operator.allocate(holder)
-                until(lambda holder=holder: has_printed(holder))
+                until("the command has printed the line", lambda holder=holder: has_printed(holder), 30)
         finally:
             process.kill()
 

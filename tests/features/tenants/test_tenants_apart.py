@@ -7,8 +7,9 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+from daemons import until
 from ports import free_port
-from tenant_daemons import PLAN, SHARED, Served, until
+from tenant_daemons import PLAN, SHARED, Served
 
 from ringipam import ForbiddenError, InUseError, NoSpaceError, NotFoundError, OutOfRangeError, RequestError
 
@@ -22,7 +23,11 @@ def cluster(tmp_path_factory):
             Served(tmp_path_factory.mktemp("h2"), SHARED, "--init", "observer", listen, name="second-host")
         ) as h2:
             token, other = h1.token(tenant="acme"), h1.token(tenant="globex")
-            until(lambda: all(h2.ask("GET", "/v1/leases", one).status == 200 for one in (token, other)))
+            until(
+                "h2 knows both tokens",
+                lambda: all(h2.ask("GET", "/v1/leases", one).status == 200 for one in (token, other)),
+                30,
+            )
             with h1.client(token) as acme, h1.client(other) as globex, h2.client(token) as acme_on_h2:
                 yield SimpleNamespace(h1=h1, h2=h2, token=token, acme=acme, globex=globex, acme_on_h2=acme_on_h2)
 
@@ -204,7 +209,7 @@ def test_the_commands_about_tokens(cluster, capsys):
 
     _, token, _ = run("add", "deploy", "--role", "read", "--tenant", "acme", "--expires", "90d")
     token, token_id = token.strip(), token.split("_")[1]
-    until(lambda: cluster.h2.ask("GET", "/v1/leases", token).status == 200)
+    until("h2 knows the token", lambda: cluster.h2.ask("GET", "/v1/leases", token).status == 200, 30)
     listed = run("list", "--json")[1]
     [row] = [one for one in json.loads(listed)["tokens"] if one["id"] == token_id]
     assert (row["name"], row["role"], row["tenant"], row["expired"]) == ("deploy", "read", "acme", False)
@@ -234,7 +239,7 @@ def test_the_commands_about_tokens(cluster, capsys):
 def test_a_host_that_is_off_is_named_by_revoke_and_checks_tokens_only_once_it_has_caught_up(cluster, capsys):
     h1, h2 = cluster.h1, cluster.h2
     made = h1.operator.add_token("old", "read")
-    until(lambda: h2.ask("GET", "/v1/status", made["token"]).status == 200)
+    until("h2 knows the new token", lambda: h2.ask("GET", "/v1/status", made["token"]).status == 200, 30)
     h2.daemon.stop()
 
     assert h1.command("token", "revoke", made["id"]) == 1
@@ -246,6 +251,6 @@ def test_a_host_that_is_off_is_named_by_revoke_and_checks_tokens_only_once_it_ha
     h2.daemon.start().close()
     assert h2.ask("GET", "/v1/status", made["token"]).status == 503
     h1.daemon.start().close()
-    until(lambda: h2.ask("GET", "/v1/status", made["token"]).status != 503)
+    until("h2 decides about the token", lambda: h2.ask("GET", "/v1/status", made["token"]).status != 503, 30)
     assert h2.ask("GET", "/v1/status", made["token"]).status == 401
     assert h2.ask("GET", "/v1/leases", cluster.token).status == 200

@@ -3,7 +3,8 @@
 from contextlib import closing
 
 import pytest
-from tenant_daemons import PLAN, SHARED, Served, until
+from daemons import until
+from tenant_daemons import PLAN, SHARED, Served
 
 from ringipam import Client, ForbiddenError, NotFoundError, UnauthorizedError
 
@@ -41,7 +42,7 @@ def test_a_revoked_or_expired_token_is_unauthorized(served):
     revoked = served.operator.add_token("revoked", "allocate")
     expired = served.operator.add_token("expired", "allocate", expires_in=1)
     served.operator.revoke_token(revoked["id"])
-    until(lambda: any(one["expired"] for one in served.operator.tokens()["tokens"]))
+    until("a token has expired", lambda: any(one["expired"] for one in served.operator.tokens()["tokens"]), 30)
 
     for made in revoked, expired:
         with Client(served.url, token=made["token"]) as client, pytest.raises(UnauthorizedError, match="revoked"):

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import ssl
 import subprocess
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
 import pytest
 import trio
+from daemons import until_async
 from msgspec import ValidationError, convert
 
 from ringipam.errors import RequestError
@@ -19,12 +19,6 @@ from ringipam.model.config import load_config
 from ringipam.model.health import Check, Event, Hooks
 
 LONG_S = 20.0
-
-
-async def until(condition: Callable[[], object]) -> None:
-    with trio.fail_after(LONG_S):
-        while not condition():
-            await trio.sleep(0.01)
 
 
 # ── settings ─────────────────────────────────────────────────────────────────────────────────────
@@ -90,7 +84,9 @@ async def test_after_the_timeout_a_command_is_killed_with_all_that_it_started(tm
     line = f"sh -c 'sleep 1000 & echo $! > {started}; wait'"
     assert await Commands({"web": line}).run("web", 1, {}) == "the command web took longer than 1 s"
     child = started.read_text().strip()
-    await until(lambda: not os.path.exists(f"/proc/{child}") or ") Z " in Path(f"/proc/{child}/stat").read_text())
+    await until_async(
+        lambda: not os.path.exists(f"/proc/{child}") or ") Z " in Path(f"/proc/{child}/stat").read_text(), LONG_S
+    )
 
 
 async def test_health_changes_after_enough_equal_results(tmp_path: Path) -> None:
@@ -104,12 +100,12 @@ async def test_health_changes_after_enough_equal_results(tmp_path: Path) -> None
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(health.run)
-        await until(lambda: health.is_good)
+        await until_async(lambda: health.is_good, LONG_S)
         assert runs() == 1
         for is_good, needed in ((False, 3), (True, 2)):
             before = runs()
             broken.unlink() if is_good else broken.touch()
-            await until(lambda wanted=is_good: health.is_good is wanted)
+            await until_async(lambda wanted=is_good: health.is_good is wanted, LONG_S)
             assert runs() - before >= needed - 1, "a check may have been running when the file changed"
             assert bool(health.reason) is not is_good
         nursery.cancel_scope.cancel()

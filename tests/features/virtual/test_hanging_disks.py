@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from lab import RINGIPAM, Host, Lab, run, until
+from daemons import until
+from lab import RINGIPAM, Host, Lab, run
 
 pytestmark = pytest.mark.root
 

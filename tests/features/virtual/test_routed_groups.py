@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from lab import Host, Lab, run, until
+from daemons import until
+from lab import Host, Lab, run
 
 pytestmark = [pytest.mark.root, pytest.mark.feature("routes")]
 

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 from clients import Clients
-from lab import RINGIPAM, Host, Lab, entering, run, until
+from daemons import until
+from lab import RINGIPAM, Host, Lab, entering, run
 from support.repeating import twice
 
 from ringipam.features.virtual.collector import COLLECT_S

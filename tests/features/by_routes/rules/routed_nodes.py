@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from unittest.mock import patch
 
 import trio
-from support.holders import answer
+from support.verbs import answer, answer_or_refusal, until
 from support.worlds import world_of
 from trio.testing import MockClock
 
@@ -24,7 +24,6 @@ from ringipam.features.by_routes.host import ByRoutesAsker
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, Route, put_route, routes
 from ringipam.model.address import Cidr, parse_cidr
-from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Plan, Pool
 from ringipam.model.tickets import Ticket
@@ -48,8 +47,9 @@ class Node:
     async def ask(self, verb: Verb) -> Answer:
         if self.fails:
             raise StoreError("the disk is full")
-        while (found := answer(self._world, self._host, verb)) is None:
-            self._world.run_for(STEP_MS)  # it is becoming a new peer
+        host = self._world.hosts[self._host]
+        until(self._world, lambda: host.up, 20_000, STEP_MS)  # it may be becoming a new peer
+        found = answer_or_refusal(self._world, self._host, verb)
         if isinstance(found, RingIpamError):
             raise found
         if isinstance(verb, Why):
@@ -109,7 +109,7 @@ EDGE = Plan(pool={"edge": Pool("10.60.0.0/25", unique_by="routes", settle=0.1)})
 def site() -> World:
     """Hosts with a ring, and a pool that is unique by routes."""
     world = world_of(checked=False)
-    assert isinstance(answer(world, "h2", Apply(EDGE)), dict)
+    answer(world, "h2", Apply(EDGE))
     return world
 
 
@@ -118,13 +118,6 @@ async def lease(asker: ByRoutesAsker, holder: str) -> Lease:
     leased = await asker.ask(Allocate(holder, parse_cidr("10.60.0.0/25"), 20_000, settle_ms=100))
     assert isinstance(leased, Leased)
     return leased.lease
-
-
-def lose_data(world: World, host: str) -> None:
-    """Start a host again with an empty data directory."""
-    world.crash(host)
-    world.lose_disk(world.hosts[host], parse_init("observer", world.hosts[host].settings.dial))
-    world.restart(host)
 
 
 def flush() -> None:

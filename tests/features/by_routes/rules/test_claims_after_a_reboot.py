@@ -6,7 +6,8 @@ import pytest
 import trio
 from msgspec.structs import replace
 from routed_nodes import Node, daemon, flush, in_own_network, pass_time, publish_elsewhere, routed, run_ip, site
-from support.holders import answer, apply, leased
+from support.holders import apply, leased
+from support.verbs import answer, answer_or_refusal
 
 from ringipam.api.cluster import AddRange, RemovePeers
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leases, Release
@@ -160,7 +161,7 @@ def test_a_refusal_outlives_a_reboot_and_the_silence_of_the_other_host_until_tha
             with pytest.raises(InUseError, match="on h1 too, and no answer comes"):
                 await asker.ask(CLAIM)
 
-            assert isinstance(answer(world, "h2", RemovePeers(("h1",), off=True, force=False, timeout_ms=20_000)), dict)
+            answer(world, "h2", RemovePeers(("h1",), off=True, force=False, timeout_ms=20_000))
             assert not leased(await asker.ask(CLAIM)).also_on
             await pass_time(world, 15)
             assert not asker.holdings.warnings()
@@ -239,7 +240,7 @@ def test_a_new_range_does_not_revive_a_claim_whose_address_another_host_has() ->
         async with daemon(world, "h2", boot="other"):
             await pass_time(world, 2)
         run_ip("-6 route flush proto bird")  # without a ticket, it is another user all the same
-        assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.61.0.0/24"), 20_000)), dict)
+        answer(world, "h1", AddRange(parse_cidr("10.61.0.0/24"), 20_000))
 
         async with daemon(world, "h2", boot="other") as asker:
             await pass_time(world, 25)
@@ -265,7 +266,9 @@ def test_of_two_claims_that_are_both_marked_only_the_later_one_may_return() -> N
             leased(answer(world, host, recorded_again(lease, {TICKET: lease.ticket.replace("boot", OUTRUN)})))
 
         checks = {host: replace(recorded_again(lease), dry_run=True, was_off=True) for host, lease in leases.items()}
-        assert [host for host, check in checks.items() if isinstance(answer(world, host, check), InUseError)] == ["h2"]
+        assert [
+            host for host, check in checks.items() if isinstance(answer_or_refusal(world, host, check), InUseError)
+        ] == ["h2"]
 
     in_own_network(play)
 

@@ -17,14 +17,13 @@ from routed_nodes import (
     flush,
     in_own_network,
     lease,
-    lose_data,
     pass_time,
     publish_elsewhere,
     routed,
     run_ip,
     site,
 )
-from support.holders import answer
+from support.verbs import answer, lose_disk, refusal, restart, submit
 from support.worlds import leases_on, world_of
 
 from ringipam.api.cluster import AddRange, Apply
@@ -55,7 +54,7 @@ def test_a_host_that_has_lost_its_data_keeps_its_routes_until_it_has_its_leases_
             await pass_time(world, 5)
         assert web.at in routed()
 
-        lose_data(world, "h2")
+        lose_disk(world, "h2")
         has_route = []
         async with daemon(world, "h2") as asker:
             for _ in range(30):
@@ -80,7 +79,7 @@ def test_a_container_that_asks_at_once_after_the_loss_has_its_address_again() ->
             web = await lease(asker, "web")
             await pass_time(world, 5)
 
-        lose_data(world, "h2")
+        lose_disk(world, "h2")
         async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
             nursery.start_soon(pass_time, world, 20)
             assert await lease(asker, "web") == web
@@ -101,7 +100,7 @@ def test_routes_that_were_lost_with_the_data_are_back_once_no_other_host_has_the
         before = next(ticket for ticket in map(read_ticket, routed()) if ticket)
 
         flush()
-        lose_data(world, "h2")
+        lose_disk(world, "h2")
         publish_elsewhere(web.at, before._replace(number=before.number + (1 if is_first else -1)))
         async with daemon(world, "h2") as asker:
             await pass_time(world, 30)
@@ -122,14 +121,13 @@ def test_an_address_stays_taken_if_nobody_has_a_copy_of_its_lease_until_it_is_fr
         world = site()
         for host in world.hosts.values():
             host.settings = replace(host.settings, copies=0)
-            world.crash(host.name)
-            world.restart(host.name)
+            restart(world, host.name)
         world.run_for(5_000)
         async with daemon(world, "h2") as asker:
             web = await lease(asker, "web")
             await pass_time(world, 5)
 
-        lose_data(world, "h2")
+        lose_disk(world, "h2")
         for _ in range(2):  # also after a further restart
             async with daemon(world, "h2") as asker:
                 await pass_time(world, 30)
@@ -214,9 +212,8 @@ def test_a_pool_that_is_unique_by_routes_contains_no_group() -> None:
     world = world_of(checked=False)
     groups = {"web": Group(("10.0.0.9/24", "10.60.0.3/25"))}
 
-    refused = answer(world, "h2", Apply(Plan(EDGE.pool, groups)))
+    refused = refusal(world, "h2", Apply(Plan(EDGE.pool, groups)), RequestError)
 
-    assert isinstance(refused, RequestError)
     assert refused.message.startswith("group web: 10.60.0.3 lies in the pool edge")
 
 
@@ -304,7 +301,7 @@ def test_no_new_holder_gets_the_address_of_a_member_and_only_a_claim_keeps_it_ov
         async with daemon(world, "h2") as asker:
             await asker.ask(claim("old", "10.61.0.2"))
         own = dict.fromkeys(map(parse_address, ("10.61.0.2", "10.61.0.3")), OWN)
-        world.ask("h1", LookAround((), (), own, {}))
+        submit(world, "h1", LookAround((), (), own, {}))
         world.run_for(5_000)
         flush()
 
@@ -400,7 +397,7 @@ def test_a_claim_outlives_a_reboot_after_a_range_was_added_there() -> None:
         world, address = world_of(checked=False), parse_address("10.61.0.5")
         async with daemon(world, "h2") as asker:
             await asker.ask(ClaimAddress("service", address, 28, 5_000, settle_ms=100))
-        assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.61.0.0/28"), 5_000)), dict)
+        answer(world, "h1", AddRange(parse_cidr("10.61.0.0/28"), 5_000))
         world.run_for(2_000)
         flush()
         with Netlink() as netlink:
@@ -409,6 +406,6 @@ def test_a_claim_outlives_a_reboot_after_a_range_was_added_there() -> None:
         async with daemon(world, "h2", boot="other"):
             await pass_time(world, 15)
 
-        assert isinstance(answer(world, "h1", ClaimAddress("other", address, 28, 5_000)), InUseError)
+        refusal(world, "h1", ClaimAddress("other", address, 28, 5_000), InUseError)
 
     in_own_network(play)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 from routed_nodes import daemon, in_own_network
-from support.holders import answer, leased
+from support.holders import leased
 from support.two_rings import give_up, two_rings
+from support.verbs import answer
 
 from ringipam.api.cluster import AddRange
 from ringipam.api.host import LookAround
@@ -22,7 +23,7 @@ def test_an_address_that_a_member_has_brought_is_not_chosen_although_no_route_le
     holder: str, is_down: bool
 ) -> None:
     world, _ = two_rings()
-    assert isinstance(answer(world, "h4", AddRange(NETWORK, 10_000)), dict)
+    answer(world, "h4", AddRange(NETWORK, 10_000))
     brought = leased(answer(world, "h4", Allocate(holder, NETWORK, 10_000)))
     world.run_for(5_000)
     give_up(world)
@@ -44,7 +45,7 @@ def test_an_address_that_a_member_has_brought_is_not_chosen_although_no_route_le
 @pytest.mark.root
 def test_the_members_are_also_asked_if_the_search_for_devices_does_not_end() -> None:
     world, _ = two_rings()
-    assert isinstance(answer(world, "h4", AddRange(NETWORK, 10_000)), dict)
+    answer(world, "h4", AddRange(NETWORK, 10_000))
     brought = leased(answer(world, "h4", Allocate("user:bob", NETWORK, 10_000)))
     world.run_for(5_000)
     give_up(world)

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
 from support.solo import ip
+from support.verbs import answer, refusal, submit
 from support.worlds import world_of
 
 from ringipam.api.cluster import AddRange
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, Release
 from ringipam.core.unleased.address_reports import OWN
+from ringipam.errors import RequestTimeoutError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.address import parse_cidr
 from ringipam.model.lease import TICKET
@@ -27,18 +29,18 @@ def test_a_new_range_waits_until_the_host_has_released_what_a_member_has_got_mea
     world.run_for(15_000)
     world.restart("h1")
 
-    assert "may have to release web" in str(answer(world, coordinator, AddRange(EDGE, 10_000)))
+    refusal(world, coordinator, AddRange(EDGE, 10_000), RequestTimeoutError, "may have to release web")
 
     answer(world, "h1", Release("web"))
-    assert isinstance(answer(world, coordinator, AddRange(EDGE, 10_000)), dict)
+    answer(world, coordinator, AddRange(EDGE, 10_000))
 
 
 def test_an_address_whose_lease_is_lost_goes_to_its_host_before_that_has_told_the_others() -> None:
     world = world_of(checked=False)
     answer(world, "h2", LookAround(needs={ip("192.0.2.2"): OWN}))
-    world.ask("h2", LookAround(kept=frozenset([ADDRESS])))
+    submit(world, "h2", LookAround(kept=frozenset([ADDRESS])))
 
-    assert isinstance(answer(world, "h1", AddRange(EDGE, 10_000)), dict)
+    answer(world, "h1", AddRange(EDGE, 10_000))
 
     for host in "h1", "h2":
         assert leased(answer(world, host, Allocate("new", EDGE, 5_000))).at != ADDRESS

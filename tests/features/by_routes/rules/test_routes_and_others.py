@@ -8,27 +8,15 @@ from dataclasses import replace
 import pytest
 import trio
 from msgspec import structs
-from routed_nodes import (
-    Node,
-    daemon,
-    flush,
-    in_own_network,
-    lease,
-    lose_data,
-    pass_time,
-    publish_elsewhere,
-    routed,
-    run_ip,
-    site,
-)
-from support.holders import answer, apply, leased
+from routed_nodes import Node, daemon, flush, in_own_network, lease, pass_time, publish_elsewhere, routed, run_ip, site
+from support.holders import apply, leased
+from support.verbs import answer, lose_disk, refusal, restart, submit, warnings
 from support.worlds import leases_on
 
 from ringipam.api.cluster import Apply, Leave
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, LeaseList, Release
 from ringipam.api.request import Answer, Verb
-from ringipam.api.views import ShowStatus
-from ringipam.errors import InUseError, NoSpaceError, RingIpamError, StoreError
+from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError, StoreError
 from ringipam.features.by_routes.requests import LeaseChecked, RecordLease
 from ringipam.model.address import Cidr, parse_address, parse_cidr
 from ringipam.model.lease import TICKET, VIA
@@ -78,7 +66,7 @@ def test_an_address_stays_taken_if_the_data_is_lost_just_after_the_answer() -> N
         async with daemon(world, "h2") as asker:
             web = await lease(asker, "web")
 
-        lose_data(world, "h2")
+        lose_disk(world, "h2")
         async with daemon(world, "h2"):
             await pass_time(world, 30)
 
@@ -131,7 +119,7 @@ def test_status_names_a_container_whose_address_a_group_got_in_a_partition() -> 
     world.network.mend_all()
     world.run_for(15_000)
 
-    assert "10.60.0.9 of web is also an address of the group db" in str(answer(world, "h2", ShowStatus())["warnings"])
+    assert "10.60.0.9 of web is also an address of the group db" in warnings(world, "h2")
 
 
 @pytest.mark.root
@@ -237,7 +225,7 @@ def test_the_replica_of_a_former_peer_does_not_keep_an_address_that_its_host_has
     world = site()
     leased(answer(world, "h3", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"})))
     world.run_for(10_000)
-    lose_data(world, "h3")
+    lose_disk(world, "h3")
     world.run_for(30_000)
 
     assert isinstance(answer(world, "h3", Release("web")), LeaseList)
@@ -248,13 +236,11 @@ def test_the_replica_of_a_former_peer_does_not_keep_an_address_that_its_host_has
 
 def test_a_member_keeps_its_address_although_its_former_peer_is_silent() -> None:
     world = site()
-    lose_data(world, "h3")
+    lose_disk(world, "h3")
     world.run_for(30_000)
     leased(answer(world, "h3", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"})))
 
-    checked = answer(world, "h2", RecordLease("", "new", ADDRESS, 25, "container", {}, is_named=True, dry_run=True))
-
-    assert isinstance(checked, InUseError)
+    refusal(world, "h2", RecordLease("", "new", ADDRESS, 25, "container", {}, is_named=True, dry_run=True), InUseError)
 
 
 def test_a_host_does_not_take_its_own_lease_for_that_of_a_namesake() -> None:
@@ -438,10 +424,9 @@ def test_a_ring_that_forms_over_a_network_by_routes_issues_no_address_of_its_mem
     launch_with((world.address_range,))
     world.run_for(5_000)
     if crash_ms:
-        world.ask("h2", Allocate("first", None, 10_000))
+        submit(world, "h2", Allocate("first", None, 10_000))
         world.run_for(crash_ms)
-        world.crash("h1")
-        world.restart("h1")
+        restart(world, "h1")
 
     asked = [world.ask(host, Allocate(f"new-{number}", None, 10_000)) for host in world.hosts for number in range(2)]
     world.run_for(15_000)
@@ -473,7 +458,7 @@ def test_what_a_pool_never_issues_is_also_kept_from_a_request_that_names_its_sub
     async def play() -> None:
         world, subnet = site(), parse_cidr("10.61.0.0/29")
         pool = Pool(str(subnet), unique_by="routes", exclude=("10.61.0.0/30", "10.61.0.4"), gateway="10.61.0.6")
-        assert isinstance(answer(world, "h2", Apply(Plan(pool={"edge": pool}))), dict)
+        answer(world, "h2", Apply(Plan(pool={"edge": pool})))
 
         async with daemon(world, "h2") as asker:
             await asker.ask(Allocate("first", subnet, 20_000, settle_ms=100))
@@ -542,8 +527,10 @@ def test_a_host_that_is_leaving_gives_no_new_container_an_address() -> None:
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     world.run_for(5_000)
     world.crash("h3")
-    assert "keeps trying" in str(answer(world, "h2", Leave(1_000)))
+    refusal(world, "h2", Leave(1_000), RequestTimeoutError, "keeps trying")
 
-    refusal = answer(world, "h2", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"}, is_new=True))
+    error = refusal(
+        world, "h2", RecordLease("", "web", ADDRESS, 25, "container", {TICKET: "1"}, is_new=True), NotReadyError
+    )
 
-    assert "is leaving" in str(refusal)
+    assert "is leaving" in str(error)

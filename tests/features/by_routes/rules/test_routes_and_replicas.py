@@ -7,21 +7,9 @@ from math import inf
 
 import pytest
 import trio
-from routed_nodes import (
-    BIRD,
-    daemon,
-    flush,
-    in_own_network,
-    lease,
-    lose_data,
-    pass_time,
-    publish_elsewhere,
-    routed,
-    run_ip,
-    site,
-)
-from support.holders import answer
-from support.losses import backup_returns_after_a_lost_disk, lose_disk, reboot_without_data
+from routed_nodes import BIRD, daemon, flush, in_own_network, lease, pass_time, publish_elsewhere, routed, run_ip, site
+from support.losses import backup_returns_after_a_lost_disk, reboot_without_data
+from support.verbs import answer, lose_disk, until
 from support.worlds import leases_on, world_of
 
 from ringipam.api.cluster import AddRange
@@ -74,7 +62,7 @@ def test_an_old_disk_keeps_the_lease_that_it_makes_while_it_waits_to_become_a_ne
         world.crash("h2")
         world.went_back(host, earlier, "its disk was put back")
         world.restart("h2")
-        assert world.run_until(lambda: "successor" in host.disk.durable.meta, 20_000)
+        until(world, lambda: "successor" in host.disk.durable.meta, 20_000)
         world.network.cut_between(["h2"], ["h1", "h3", "h4"])
 
         async with daemon(world, "h2") as asker:
@@ -109,7 +97,7 @@ def test_a_released_lease_that_comes_back_from_a_replica_is_not_returned_if_anot
             world.network.cut_between(["h2"], ["h1", "h3", "h4"])
             world.restart("h2")
         else:
-            lose_data(world, "h2")
+            lose_disk(world, "h2")
         async with daemon(world, "h2") as asker:
             await pass_time(world, 20)
             await asker.ask(Release("web"))
@@ -127,7 +115,7 @@ def test_a_released_lease_that_comes_back_from_a_replica_is_not_returned_if_anot
         if disk == "old":
             world.network.mend_all()
         else:
-            lose_data(world, "h2")
+            lose_disk(world, "h2")
         async with daemon(world, "h2") as asker:
             await pass_time(world, 30)
             assert web.at not in routed(), "that would cut the other holder off"
@@ -156,12 +144,12 @@ def test_the_lease_of_an_old_replica_does_not_end_routes_that_were_won_later(boo
             await pass_time(world, 2)
         won = routed()
 
-        lose_data(world, "h2")
+        lose_disk(world, "h2")
         async with daemon(world, "h2") as asker:
             await pass_time(world, 15 if asks else 0)
             world.network.mend_all()
             if asks:  # before the daemon has seen the lease
-                assert world.run_until(lambda: leases_on(world, "h2") == {"web"}, 30_000)
+                until(world, lambda: leases_on(world, "h2") == {"web"}, 30_000)
                 with suppress(NotReadyError):
                     assert (await lease(asker, "web")).at != web.at
             await pass_time(world, 30)
@@ -188,7 +176,7 @@ def test_a_repeated_request_does_not_undo_the_claim_of_a_late_replica() -> None:
             await asker.ask(ClaimAddress("web", web.at, 25, 20_000, settle_ms=100))
             await pass_time(world, 3)
 
-        lose_data(world, "h2")
+        lose_disk(world, "h2")
         world.network.mend_all()
         world.network.cut_between(["h3"], ["h1", "h2", "h4"])
         async with daemon(world, "h2") as asker:
@@ -236,7 +224,7 @@ def test_a_backup_brings_back_no_lease_that_the_peer_in_between_has_released(is_
         world.run_for(3_000)
         answer(world, "h2", Release("brief"))
         world.run_for(5_000)
-        lose_disk(world, 20_000)
+        lose_disk(world, "h2", down_ms=3_000, run_ms=20_000)
         async with daemon(world, "h2") as asker:
             await pass_time(world, 5)
             await asker.ask(Release("web"))
@@ -263,12 +251,12 @@ def test_a_lease_without_routes_that_is_asked_for_as_it_comes_back_gives_way_to_
         if is_taken:
             run_ip(f"route add {web.address} via 10.99.0.2 proto {BIRD} metric 32")
         world.network.cut_between(["h2"], ["h1", "h3", "h4"])
-        lose_data(world, "h2")
+        lose_disk(world, "h2")
 
         async with daemon(world, "h2") as asker:
             await asker.holdings.wait_until_known(inf)
             world.network.mend_all()
-            assert world.run_until(lambda: leases_on(world, "h2") == {"web"}, 30_000)
+            until(world, lambda: leases_on(world, "h2") == {"web"}, 30_000)
 
             assert ((await lease(asker, "web")).at == web.at) is not is_taken
             assert (web.at in routed()) is not is_taken

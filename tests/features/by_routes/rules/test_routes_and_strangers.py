@@ -19,5 +19,5 @@ def test_an_address_that_is_unique_by_routes_is_searched_first() -> None:
 
     network.look(dict.fromkeys([taken.address], PRINTER) | {free.address: ""})
 
-    assert isinstance(network.answer(taken), InUseError)
+    network.refusal(taken, InUseError)
     assert network.answer(free) == LeaseChecked(is_searching=False)

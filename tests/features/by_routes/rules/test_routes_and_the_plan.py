@@ -8,7 +8,8 @@ import pytest
 import trio
 from msgspec.structs import replace
 from routed_nodes import daemon, flush, in_own_network, pass_time, publish_elsewhere, routed, site
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer, answer_or_refusal, refusal, restart, submit
 from support.worlds import leases_on, world_of
 
 from ringipam.api.cluster import Apply
@@ -43,7 +44,7 @@ def test_a_container_that_waits_does_not_get_an_address_while_apply_gives_it_to_
     applied = world.ask("h3", Apply(plan, dry_run=dry_run))
     world.run_for(400)
 
-    recorded = answer(world, host, replace(WEB, is_new=is_new))
+    recorded = answer_or_refusal(world, host, replace(WEB, is_new=is_new))
     world.run_for(3_000)
 
     assert isinstance(applied.answer, dict)
@@ -56,7 +57,7 @@ def test_once_the_plan_is_known_only_a_claim_gets_its_gateway(wait_ms: int) -> N
     answer(world, "h3", Apply(GATEWAY))
     world.run_for(wait_ms)
 
-    assert isinstance(answer(world, "h2", replace(WEB, is_named=False)), InUseError)
+    refusal(world, "h2", replace(WEB, is_named=False), InUseError)
     leased(answer(world, "h2", WEB))
 
 
@@ -64,18 +65,16 @@ def test_only_a_claim_gets_an_address_that_its_host_has_excluded_during_the_wait
     world = site()
     host = world.hosts["h2"]
     host.settings = dataclasses.replace(host.settings, excluded=(Range(WEB.address, WEB.address + 1),))
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(5_000)
+    restart(world, "h2", run_ms=5_000)
 
-    assert isinstance(answer(world, "h2", replace(WEB, is_named=False)), InUseError)
+    refusal(world, "h2", replace(WEB, is_named=False), InUseError)
     leased(answer(world, "h2", WEB))
 
 
 def test_a_refused_apply_does_not_keep_a_container_from_its_address() -> None:
     world = site()
     leased(answer(world, "h2", WEB))
-    assert isinstance(answer(world, "h3", Apply(GROUP)), InUseError)
+    refusal(world, "h3", Apply(GROUP), InUseError)
 
     answer(world, "h2", Release("web"))
 
@@ -127,7 +126,7 @@ def test_after_a_reboot_a_container_does_not_get_an_address_that_a_group_got_whi
         world.crash("h2")
         flush()
         world.run_for(20_000)
-        assert isinstance(answer(world, "h3", Apply(GROUP)), dict)
+        answer(world, "h3", Apply(GROUP))
         if link_s:
             world.network.cut_between(["h2"], ["h1", "h3", "h4"])
         world.restart("h2")
@@ -147,7 +146,7 @@ async def apply_without_h2(world: World, plan: Plan) -> None:
     """No other host may have a copy of its leases, or `apply` refuses."""
     world.network.cut_between(["h2"], ["h1", "h3", "h4"])
     await pass_time(world, 20)
-    assert isinstance(answer(world, "h3", Apply(plan)), dict)
+    answer(world, "h3", Apply(plan))
     world.network.mend_all()
     await pass_time(world, 20)
 
@@ -234,7 +233,7 @@ def test_a_holder_that_has_joined_the_ring_with_its_address_gets_that_again() ->
         world, verb = site(), Allocate("vm", None, 20_000, pool="edge")
         async with daemon(world, "h2") as asker:
             first = leased(await asker.ask(verb))
-            world.ask("h1", LookAround((), (), {first.at: OWN}, {}))
+            submit(world, "h1", LookAround((), (), {first.at: OWN}, {}))
             await pass_time(world, 5)
 
             assert leased(await asker.ask(verb)).at == first.at

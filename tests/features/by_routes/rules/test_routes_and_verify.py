@@ -8,11 +8,13 @@ import pytest
 import trio
 from msgspec import structs
 from routed_nodes import daemon, in_own_network, pass_time, routed, site
-from support.holders import answer, leased
+from support.holders import leased
 from support.solo import ip
+from support.verbs import answer, refusal
 from support.worlds import world_of
 
 from ringipam.api.cluster import RemovePeers
+from ringipam.api.host import UnverifiedError
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.errors import FencedError, NotReadyError
 from ringipam.features.by_routes.requests import RecordLease
@@ -49,7 +51,7 @@ def start_others(world: World) -> None:
 @pytest.mark.parametrize("verb", [None, NEW, CLAIM], ids=["repeated", "new", "claimed"])
 def test_a_holder_gets_its_address_once_the_members_have_confirmed_the_data(verb: RecordLease | None) -> None:
     world, again = waiting()
-    assert "--on-restart verify" in str(answer(world, "h1", verb or again))
+    refusal(world, "h1", verb or again, UnverifiedError, "--on-restart verify")
 
     start_others(world)
 
@@ -66,7 +68,7 @@ def test_no_holder_gets_it_on_a_host_that_was_removed() -> None:
     world.run_for(10_000)
 
     for verb in again, NEW, CLAIM:
-        assert isinstance(answer(world, "h1", verb), FencedError)
+        refusal(world, "h1", verb, FencedError)
 
 
 def test_the_daemon_keeps_others_from_the_addresses_here_meanwhile() -> None:
@@ -82,7 +84,7 @@ def test_a_newcomer_waits_for_a_host_whose_data_is_confirmed() -> None:
     newcomer.settings = replace(newcomer.settings, verify=True)
     newcomer.start()
     world.run_for(20_000)
-    assert "--on-restart verify" in str(answer(world, "h5", NEW))
+    refusal(world, "h5", NEW, UnverifiedError, "--on-restart verify")
 
     start_others(world)
 
@@ -96,7 +98,7 @@ def test_a_host_that_was_alone_waits_for_the_call_of_unknown_members() -> None:
     world.hosts["h1"].settings = replace(world.hosts["h1"].settings, verify=True)
     world.restart("h1")
     world.run_for(4_000)
-    assert "--on-restart verify" in str(answer(world, "h1", CLAIM))
+    refusal(world, "h1", CLAIM, UnverifiedError, "--on-restart verify")
 
     world.run_for(2_000)
 

@@ -6,13 +6,13 @@ import pytest
 import trio
 from msgspec.structs import replace
 from routed_nodes import daemon, in_own_network, pass_time
-from support.holders import answer, miss_a_plan
+from support.holders import miss_a_plan
+from support.verbs import answer, lose_disk, until
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate
 from ringipam.model.address import IPV4, address_text
-from ringipam.model.config import parse_init
 from ringipam.model.plan import Plan, Pool
 from ringipam.runtimes.cni.call import read_network
 from ringipam.runtimes.cni.ranges import read_ipam
@@ -27,10 +27,8 @@ def test_a_request_before_the_plan_is_known_waits_as_long_as_the_pool_says() -> 
         answer(world, "h1", Apply(Plan(pool={"edge": POOL})))
         world.run_for(5_000)
         host = world.hosts["h2"]
-        world.crash("h2")
-        world.lose_disk(host, parse_init("observer", host.settings.dial))
-        world.restart("h2")
-        assert world.run_until(lambda: host.peer.state.holders.is_learning, 5_000)
+        lose_disk(world, "h2")
+        until(world, lambda: host.peer.state.holders.is_learning, 5_000)
         async with daemon(world, "h2") as asker, trio.open_nursery() as nursery:
             nursery.start_soon(pass_time, world, 60)
             await asker.ask(Allocate("c", POOL.subnet, 60_000, settle_ms=1))

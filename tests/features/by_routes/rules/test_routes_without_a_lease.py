@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from routed_nodes import Node, daemon, flush, in_own_network, lease, pass_time, routed, run_ip, site
-from support.losses import lose_disk
+from support.verbs import lose_disk
 from support.worlds import leases_on
 
 from ringipam.api.cluster import Leave, RemovePeers
@@ -24,7 +24,7 @@ async def lost(world):
     disk = host.settings, host.disk.read()
     world.crash("h2")
     world.network.mend_all()
-    lose_disk(world, 20_000)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=20_000)
     assert leases_on(world, "h2") == set()
     return web, disk
 
@@ -92,7 +92,7 @@ def test_the_routes_of_a_later_holder_count_as_published_beside_the_lease_of_an_
         world.crash("h2")
         world.run_for(30_000)
         world.network.mend_all()
-        lose_disk(world, 20_000)
+        lose_disk(world, "h2", down_ms=3_000, run_ms=20_000)
 
         async with daemon(world, "h2") as asker:
             await pass_time(world, 15)

@@ -95,7 +95,7 @@ def test_after_a_start_only_unknown_names_that_may_be_ours_wait(answers: Answers
     for name in "nobody.ringipam.internal", "nobody", "9.0.32.10.in-addr.arpa":
         assert ask(answers, name, seen=seen) is NoAnswer.LATER
     assert ask(answers, "example.org", seen=seen) is NoAnswer.FORWARD
-    assert ask(answers, "web", seen=Starting()).answer
+    assert ask(answers, "web", seen=Starting()).answer != []
 
 
 @pytest.mark.parametrize("kind", ["NS", "DS", "SOA", "MX", "ANY"])

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, cut_off, leased
+from support.holders import leased
+from support.verbs import answer, cut_off, refusal, restart, submit, until, warnings
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
-from ringipam.api.views import ShowStatus
 from ringipam.core.events import Send
 from ringipam.errors import NotFoundError
 from ringipam.features.dns import publisher
@@ -100,7 +100,7 @@ def test_a_silent_host_keeps_its_names_until_it_is_removed_but_a_reachable_one_c
     world.crash("h3")
     world.run_for(15_000)
     assert (lookups.addresses("web"), lookups.addresses("db")) == ({second}, {only})
-    assert "DNS" not in str(answer(world, "h1", ShowStatus())["warnings"])
+    assert "DNS" not in warnings(world, "h1")
 
     answer(world, "h1", RemovePeers(("h3",), 30_000, off=True))
     world.run_for(AGREED_MS)
@@ -135,8 +135,7 @@ def test_a_restart_replaces_a_table_of_several_pages_as_a_whole() -> None:
     world.run_for(AGREED_MS)
     assert len(names(world)) == len(many)
 
-    world.crash("h2")
-    world.restart("h2")
+    restart(world, "h2")
     del many[block.at + 1]
     answer(world, "h2", NameContainers(many))
     world.run_for(10_000)
@@ -153,7 +152,7 @@ def test_a_new_table_waits_for_the_engines_and_they_are_read_only_while_it_is_wa
 
     answer(world, "h2", NameContainers({address: Endpoint(frozenset({"web"}))}))
     unwanted = world.ask("h2", AwaitNamesWanted(False))
-    world.run_until(lambda: lookups.is_complete, AGREED_MS)
+    until(world, lambda: lookups.is_complete, AGREED_MS)
     assert (names(world), unwanted.open) == ({"web"}, True)
 
     world.crash("h1")
@@ -169,7 +168,7 @@ def test_names_beyond_the_limit_wait_for_room(monkeypatch: pytest.MonkeyPatch) -
         start(world, "h2", holder)
     world.run_for(AGREED_MS)
     assert names(world) == {"a", "b"}
-    assert "1 address has none in DNS" in str(answer(world, "h2", ShowStatus())["warnings"])
+    assert "1 address has none in DNS" in warnings(world, "h2")
 
     answer(world, "h2", Release("a"))
     world.run_for(AGREED_MS)
@@ -183,7 +182,7 @@ def test_the_label_is_changed_only_on_a_lease_of_that_id() -> None:
 
     answer(world, "h2", ChangeNames("a" * 64, address, DOMAIN, "second", is_added=True))
     answer(world, "h2", ChangeNames(None, None, DOMAIN, "first", is_added=False))
-    assert isinstance(answer(world, "h2", ChangeNames("b", address, DOMAIN, "third", is_added=True)), NotFoundError)
+    refusal(world, "h2", ChangeNames("b", address, DOMAIN, "third", is_added=True), NotFoundError)
     world.run_for(AGREED_MS)
 
     assert names(world) == {"second"}
@@ -218,8 +217,9 @@ def test_hosts_agree_although_messages_are_lost_and_repeated(seed: int) -> None:
     world.network.weather = Weather(loss=200, copies=200, disorder=200)
     for number in range(60):
         host = f"h{2 + number % 3}"
-        world.ask(host, Allocate(f"c{number}", None, 9_000))
-        world.ask(host, Release(f"c{number - 9}"))
+        submit(world, host, Allocate(f"c{number}", None, 9_000))
+        if number >= 9:
+            submit(world, host, Release(f"c{number - 9}"))
         world.run_for(200)
     world.network.weather = Weather()
     world.run_for(15_000)
@@ -240,7 +240,7 @@ def agree_while_containers_start(hosts: int, links: int) -> None:
     shares = {host: one.peer.possessed()[0].start for host, one in world.hosts.items()}
     for number in range(20):
         for host in all_names:
-            world.ask(host, ClaimAddress(f"{host}-{number}", shares[host] + 1 + number, 8, 1_000))
+            submit(world, host, ClaimAddress(f"{host}-{number}", shares[host] + 1 + number, 8, 1_000))
         world.run_for(100)
     world.run_for(AGREED_MS - 100)
 

@@ -6,8 +6,9 @@ from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
-from support.holders import answer, cut_off, in_doubt, leased
+from support.holders import in_doubt, leased
 from support.two_rings import give_up, two_rings
+from support.verbs import answer, cut_off, lose_disk, refusal, restart, submit, until
 
 from ringipam.api.cluster import Apply, Connect, Rejoin, RemovePeers
 from ringipam.api.host import LookAround
@@ -18,7 +19,6 @@ from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import parse_cidr
-from ringipam.model.config import parse_init
 from ringipam.model.plan import Plan, Pool
 from sim.features.machines.daemon import POOL, SPAN, Servers, begin
 from sim.world.cluster import World
@@ -37,7 +37,7 @@ def asked_just_after_a_cut(host: str = "h1") -> tuple[Servers, int]:
     world.run_for(5_000)
     for other in sorted(world.hosts.keys() - {host}):
         world.network.cut(host, other)
-    world.ask(host, ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
+    submit(world, host, ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000), may_fail=NotReadyError)
     world.run_for(1_000)
     assert world.hosts[host].disk.durable.register[address].held
     return servers, address
@@ -63,8 +63,7 @@ def test_s30_an_address_is_offered_once_the_others_have_stored_it(restarts: bool
     servers, address = asked_just_after_a_cut()
     world = servers.world
     if restarts:
-        world.crash("h1")
-        world.restart("h1")
+        restart(world, "h1")
     for _ in range(60):
         world.run_for(500)
         assert servers.offers["h1"] == {}
@@ -80,7 +79,7 @@ def removed_by_mistake() -> tuple[Servers, int]:
     servers, address = asked_just_after_a_cut("h4")
     world = servers.world
     world.run_for(19_000)
-    assert isinstance(answer(world, "h3", RemovePeers((world.hosts["h4"].settings.peer,), 30_000, off=True)), dict)
+    answer(world, "h3", RemovePeers((world.hosts["h4"].settings.peer,), 30_000, off=True))
     world.run_for(5_000)
     return servers, address
 
@@ -102,7 +101,7 @@ def test_s30_an_address_that_a_removed_host_gave_is_not_offered_beside_its_new_h
     servers.world.crash("h2")
     servers.world.restart("h2")
     servers.world.run_for(20_000)
-    again = answer(servers.world, "h2", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000))
+    again = refusal(servers.world, "h2", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000), NotReadyError)
 
     assert not isinstance(again, Leased)
     assert servers.offers == {"h1": {}, "h2": {}}
@@ -117,12 +116,9 @@ def test_s30_after_a_second_takeover_it_is_offered_only_if_nobody_else_has_it(ha
         answer(world, "h3", Release("container"))
     hear_of_the_lease(servers, address)
     old = world.hosts["h3"].settings.peer
-    world.crash("h3")
-    world.lose_disk(world.hosts["h3"], parse_init("observer", ()))
-    world.restart("h3")
-    world.run_for(30_000)
+    lose_disk(world, "h3", run_ms=30_000)
 
-    assert isinstance(answer(world, "h1", RemovePeers((old,), 30_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((old,), 30_000, off=True))
     world.run_for(60_000)
 
     assert servers.offers["h1"] == servers.offers["h2"] == ({} if has_container else {address: MAC})
@@ -136,7 +132,7 @@ def test_s30_a_second_takeover_does_not_confirm_a_lease_that_the_first_one_has_m
     world.crash("h3")
     world.run_for(20_000)
 
-    assert isinstance(answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 30_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((world.hosts["h3"].settings.peer,), 30_000, off=True))
     world.run_for(5_000)
 
     assert servers.offers == {"h1": {}, "h2": {}}
@@ -164,7 +160,7 @@ def test_a_machine_keeps_its_offer_after_a_removal_whose_coordinator_fails_at_on
     leased(answer(world, "h4", ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)))
     world.crash("h4")
     world.run_for(20_000)
-    assert isinstance(answer(world, "h3", RemovePeers((world.hosts["h4"].settings.peer,), 30_000, off=True)), dict)
+    answer(world, "h3", RemovePeers((world.hosts["h4"].settings.peer,), 30_000, off=True))
     world.run_for(100)
 
     for host in ("h3", "h1"):
@@ -215,9 +211,7 @@ def test_s30_the_container_of_a_silent_host_holds_an_offer_back_until_that_host_
     servers, address = beside_a_container("h2")
     world = servers.world
     world.crash("h4")
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(30_000)
+    restart(world, "h2", run_ms=30_000)
     assert servers.offers["h2"] == {}
 
     removal = answer(world, "h2", RemovePeers((world.hosts["h4"].settings.peer,), 30_000, off=True))
@@ -236,9 +230,7 @@ def test_a_confirmed_address_is_offered_by_a_host_that_restarts_while_it_is_cut_
 
     for other in ("h2", "h3", "h4"):
         world.network.cut("h1", other)
-    world.crash("h1")
-    world.restart("h1")
-    world.run_for(10_000)
+    restart(world, "h1", run_ms=10_000)
 
     assert servers.offers["h1"] == {address: MAC}
 
@@ -257,12 +249,11 @@ def test_a_second_address_is_refused_while_the_first_one_waits_for_its_copies(se
 
     earlier = world.ask("h1", ClaimAddress("machine:m1", first, SPAN.prefix_len, 8_000))
     world.run_for(1)
-    later = answer(world, "h3", ClaimAddress("machine:m1", second, SPAN.prefix_len, 8_000))
+    later = refusal(world, "h3", ClaimAddress("machine:m1", second, SPAN.prefix_len, 8_000), NotReadyError)
     world.run_for(5_000)
 
     assert leased(earlier.answer).at == first
     assert servers.offers["h1"] == {first: MAC}
-    assert isinstance(later, NotReadyError), later
     assert "already offers 10.0.0.3" in later.message
 
 
@@ -275,7 +266,7 @@ def test_s29_a_failed_request_does_not_interrupt_the_offer_that_a_repeated_one_w
     claim = ClaimAddress("machine:m1", address, SPAN.prefix_len, 8_000)
     tasks = world.hosts["h3"].peer.confirmations._tasks
     first = world.ask("h3", claim)
-    assert world.run_until(lambda: bool(tasks), 5_000)
+    until(world, lambda: bool(tasks), 5_000)
     [task] = tasks
 
     def is_lost(end, message) -> bool:
@@ -362,14 +353,14 @@ def beside_a_fenced_server() -> tuple[World, int]:
 def test_s30_a_fenced_server_holds_up_the_end_of_an_offer_but_not_its_beginning() -> None:
     world, _ = beside_a_fenced_server()
 
-    assert "h2 is fenced" in str(answer(world, "h1", Release("machine:m1")))
+    refusal(world, "h1", Release("machine:m1"), NotReadyError, "h2 is fenced")
 
 
 def test_a_host_that_does_not_own_the_address_names_the_fenced_server_too() -> None:
     world, address = beside_a_fenced_server()
     before = world.hosts["h1"].disk.durable.register[address].number
 
-    assert "h2 is fenced" in str(answer(world, "h3", Release("machine:m1")))
+    refusal(world, "h3", Release("machine:m1"), NotReadyError, "h2 is fenced")
 
     assert world.hosts["h1"].disk.durable.register[address].number - before < 15, "it asks twice a second"
 
@@ -390,7 +381,7 @@ def without_servers() -> tuple[Servers, int, str, str]:
 def begin_server(servers: Servers, host: str) -> None:
     """Run until the host has just told the others of its server."""
     servers.networks[host] = (SPAN,)
-    assert servers.world.run_until(lambda: any(servers.world.hosts[host].peer.state.shared.dhcp.values()), 20_000)
+    until(servers.world, lambda: any(servers.world.hosts[host].peer.state.shared.dhcp.values()), 20_000)
 
 
 def test_s30_a_server_does_not_begin_with_a_lease_whose_last_change_it_has_missed() -> None:
@@ -403,7 +394,7 @@ def test_s30_a_server_does_not_begin_with_a_lease_whose_last_change_it_has_misse
 
     begin_server(servers, server)
     with patch.object(world.network, "_lost", is_lost):
-        world.ask(owner, PutMachine("m1", OTHER_MAC))
+        submit(world, owner, PutMachine("m1", OTHER_MAC))
         world.run_for(7_000)
         assert "has the same leases" in str(answer(world, server, ShowStatus()))
     world.run_for(10_000)
@@ -419,8 +410,8 @@ def test_s30_an_address_does_not_become_free_while_a_server_offers_it_that_has_b
 
     begin_server(servers, server)
     release = world.ask(owner, Release("machine:m1"))
-    assert world.run_until(lambda: bool(servers.offers[server]), 5_000)
-    world.run_until(lambda: not release.open, 10_000)
+    until(world, lambda: bool(servers.offers[server]), 5_000)
+    until(world, lambda: not release.open, 10_000)
 
     assert isinstance(release.answer, NotReadyError)
     assert world.hosts[owner].disk.durable.register[address].held
@@ -445,9 +436,7 @@ def test_s30_a_host_whose_data_is_not_confirmed_yet_holds_an_offer_back_too() ->
     world.hosts["h4"].settings = replace(world.hosts["h4"].settings, verify=True)
 
     for host in "h4", "h1":
-        world.crash(host)
-        world.restart(host)
-        world.run_for(10_000)
+        restart(world, host, run_ms=10_000)
 
     assert "waiting for h3" in answer(world, "h4", ShowStatus())["reason"]
     assert servers.offers["h1"] == {}
@@ -518,9 +507,6 @@ def test_an_error_names_the_old_peer_of_a_server_that_has_lost_its_disk() -> Non
     answer(world, "h3", PutMachine("m1", MAC))
     leased(answer(world, "h3", ClaimAddress("machine:m1", SPAN.start + 3, SPAN.prefix_len, 8_000)))
     old = world.hosts["h1"].settings.peer
-    world.crash("h1")
-    world.lose_disk(world.hosts["h1"], parse_init("observer", ()))
-    world.restart("h1")
-    world.run_for(30_000)
+    lose_disk(world, "h1", run_ms=30_000)
 
-    assert f"{old} may still offer" in str(answer(world, "h3", Release("machine:m1")))
+    refusal(world, "h3", Release("machine:m1"), NotReadyError, f"{old} may still offer")

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
@@ -27,7 +28,7 @@ def test_the_server_goes_on_with_the_machines_of_both() -> None:
     world.crash("h3")
     world.run_for(20_000)
 
-    assert isinstance(answer(world, "h1", Apply(Plan(pool={"x": Pool(str(SPAN), announce=("dhcp",))}))), dict)
+    answer(world, "h1", Apply(Plan(pool={"x": Pool(str(SPAN), announce=("dhcp",))})))
     world.run_for(20_000)
 
     assert servers.offers["h1"] == macs

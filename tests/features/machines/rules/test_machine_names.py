@@ -7,7 +7,7 @@ from typing import Any
 from machine_worlds import MAC, OTHER, address_of, with_machine
 
 from ringipam.api.leases import Allocate, Leases, Release
-from ringipam.errors import NotFoundError
+from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine, ShowMachines
 from ringipam.model.machine import Machine
 
@@ -33,7 +33,7 @@ def test_two_machines_that_differ_in_case_stay_two() -> None:
     solo.peer.state.shared.change({"machine/AB": Machine("02:00:5e:10:00:09").document()})
 
     assert address_of(solo, "ab") != address_of(solo, "AB")
-    assert "may be the machine AB or ab" in str(solo.answer(PutMachine("Ab", OTHER)))
+    solo.refusal(PutMachine("Ab", OTHER), RequestError, "may be the machine AB or ab")
 
 
 def test_a_repeated_removal_spares_the_machine_that_differs_in_case() -> None:
@@ -43,8 +43,8 @@ def test_a_repeated_removal_spares_the_machine_that_differs_in_case() -> None:
     address_of(solo, "M1")
     assert solo.answer(RemoveMachine("M1")) is None
 
-    assert isinstance(solo.answer(RemoveMachine("M1")), NotFoundError)
-    assert isinstance(solo.answer(Release("machine:M1")), NotFoundError)
+    solo.refusal(RemoveMachine("M1"), NotFoundError)
+    solo.refusal(Release("machine:M1"), NotFoundError)
     found: Any = solo.answer(Leases("machine:m1"))
     assert [lease.at for lease in found.leases] == [address]
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 from machine_worlds import MAC, OTHER, THIRD, address_of, with_machine
-from support.nexthops import ask
 from support.solo import Solo, claim, ip, keeping_copies
+from support.verbs import answer, refusal, restart, submit, until
 
 from ringipam.api.cluster import Apply, RemovePeers
 from ringipam.api.leases import Allocate, Leased, LeaseList, Release
@@ -49,8 +49,8 @@ def test_m2_further_interfaces_get_addresses_by_request() -> None:
 def test_an_unknown_machine_and_a_mac_of_another_one_are_refused() -> None:
     solo = with_machine()
 
-    assert isinstance(solo.answer(AddressMachine("m2", "metal", 1_000)), NotFoundError)
-    assert isinstance(solo.answer(PutMachine("m2", MAC)), InUseError)
+    solo.refusal(AddressMachine("m2", "metal", 1_000), NotFoundError)
+    solo.refusal(PutMachine("m2", MAC), InUseError)
 
 
 def test_m3_a_floating_address_stays_as_long_as_a_machine_uses_it() -> None:
@@ -60,12 +60,10 @@ def test_m3_a_floating_address_stays_as_long_as_a_machine_uses_it() -> None:
     floating = leased.lease.at
 
     assert solo.answer(AssociateMachine("m1", floating)) is None
-    refusal = solo.answer(Release("user:ann"))
-    assert isinstance(refusal, RequestError)
-    assert "ringipam machine detach m1" in refusal.message
+    solo.refusal(Release("user:ann"), RequestError, "ringipam machine detach m1")
 
     assert solo.answer(RemoveMachine("m1")) is None
-    assert not isinstance(solo.answer(Release("user:ann")), RequestError)
+    solo.answer(Release("user:ann"))
 
 
 def test_a_removed_machine_gives_all_its_addresses_back() -> None:
@@ -77,13 +75,13 @@ def test_a_removed_machine_gives_all_its_addresses_back() -> None:
     assert all(solo.peer.register.at(address) is None for address in addresses)
     found: Any = solo.answer(ShowMachines())
     assert found["machines"] == []
-    assert isinstance(solo.answer(RemoveMachine("m1")), NotFoundError)
+    solo.refusal(RemoveMachine("m1"), NotFoundError)
 
 
 def test_only_addresses_of_users_can_be_attached() -> None:
     solo = with_machine()
 
-    assert isinstance(solo.answer(AssociateMachine("m1", ip("10.0.0.9"))), NotFoundError)
+    solo.refusal(AssociateMachine("m1", ip("10.0.0.9")), NotFoundError)
 
 
 # ── the DHCP server of this host (safety.md S30) ──────────────────────────────────────────────────
@@ -160,7 +158,7 @@ def test_a_host_with_a_server_on_another_network_is_not_told_to_start_one() -> N
     solo = keeping_copies()
     solo.answer(Apply(Plan(pool={"metal": Pool("10.0.0.0/28", announce=("dhcp",))})))
     solo.answer(PutMachine("m1", MAC))
-    solo.ask(ServeDhcp((parse_cidr("172.20.9.0/24"),), 0, {}, True))
+    solo.submit(ServeDhcp((parse_cidr("172.20.9.0/24"),), 0, {}, True))
     request = solo.ask(AddressMachine("m1", "metal", 1_000))
 
     solo.wait(2_000)
@@ -188,7 +186,7 @@ def test_s30_an_address_is_offered_to_nobody_before_it_gets_another_mac() -> Non
 
 def test_s30_a_released_address_is_free_only_when_no_server_offers_it() -> None:
     solo = Served()
-    solo.ask(AddressMachine("m1", "metal", 1_000))
+    solo.submit(AddressMachine("m1", "metal", 1_000))
     solo.settle()
     (address,) = solo.offers
 
@@ -203,7 +201,7 @@ def test_s30_a_released_address_is_free_only_when_no_server_offers_it() -> None:
 
 def test_a_request_for_another_mac_at_the_same_time_is_refused() -> None:
     solo = Served()
-    solo.ask(AddressMachine("m1", "metal", 1_000))
+    solo.submit(AddressMachine("m1", "metal", 1_000))
     solo.settle()
 
     requests = [solo.ask(PutMachine("m1", mac)) for mac in (OTHER, THIRD)]
@@ -215,7 +213,7 @@ def test_a_request_for_another_mac_at_the_same_time_is_refused() -> None:
 
 def test_an_interface_has_one_address_in_a_network() -> None:
     solo = Served()
-    solo.ask(AddressMachine("m1", "metal", 1_000))
+    solo.submit(AddressMachine("m1", "metal", 1_000))
     solo.settle()
     (address,) = solo.offers
 
@@ -241,7 +239,7 @@ def test_users_get_nothing_by_dhcp_whatever_their_labels_say() -> None:
 
 def test_a_removal_that_fails_leaves_the_machine_its_address() -> None:
     solo = Served()
-    solo.ask(AddressMachine("m1", "metal", 1_000))
+    solo.submit(AddressMachine("m1", "metal", 1_000))
     solo.settle()
     before = dict(solo.offers)
 
@@ -259,13 +257,13 @@ def test_s30_a_machine_keeps_its_address_while_a_server_that_offers_it_cannot_be
     servers = begin(1)
     world = servers.world
 
-    assert ask(world, "h1", PutMachine("m1", MAC)) is None
-    assert isinstance(leased := ask(world, "h1", AddressMachine("m1", POOL, 8_000)), Leased)
+    assert answer(world, "h1", PutMachine("m1", MAC)) is None
+    leased = answer(world, "h1", AddressMachine("m1", POOL, 8_000))
     for name in "h1", "h3", "h4":
         world.cut("h2", name)
     world.run_for(15_000)
 
-    assert isinstance(ask(world, "h1", RemoveMachine("m1")), NotReadyError)
+    refusal(world, "h1", RemoveMachine("m1"), NotReadyError)
     assert all(offers == {leased.lease.at: MAC} for offers in servers.offers.values())
 
 
@@ -274,32 +272,31 @@ def test_s30_a_server_begins_only_when_every_member_knows_of_it(restarts: bool) 
     """h4 is cut off just then, so it still counts as reachable. It could give the address to other hardware."""
     servers = begin(1)
     world, h1 = servers.world, servers.world.hosts["h1"]
-    assert ask(world, "h1", PutMachine("m1", MAC)) is None
-    assert isinstance(leased := ask(world, "h1", AddressMachine("m1", POOL, 8_000)), Leased)
+    assert answer(world, "h1", PutMachine("m1", MAC)) is None
+    leased = answer(world, "h1", AddressMachine("m1", POOL, 8_000))
     networks, servers.networks["h1"] = servers.networks["h1"], ()
     world.run_for(20_000)
     assert not h1.peer.shared.dhcp[h1.settings.peer]
 
     servers.networks["h1"] = networks
-    assert world.run_until(lambda: bool(h1.peer.shared.dhcp[h1.settings.peer]), 10_000)
+    until(world, lambda: bool(h1.peer.shared.dhcp[h1.settings.peer]), 10_000)
     for name in "h1", "h2", "h3":
         world.cut("h4", name)
     if restarts:
         world.run_for(100)
-        world.crash("h1")
-        world.restart("h1")
+        restart(world, "h1")
     assert not world.run_until(lambda: bool(servers.offers["h1"]), 20_000)
 
     world.network.mend_all()
-    assert world.run_until(lambda: servers.offers["h1"] == {leased.lease.at: MAC}, 40_000)
+    until(world, lambda: servers.offers["h1"] == {leased.lease.at: MAC}, 40_000)
 
 
 def test_s30_a_host_that_is_cut_off_names_no_new_server() -> None:
     """It may lack leases, and would offer an address that was released meanwhile."""
     servers = begin(1)
     world = servers.world
-    assert ask(world, "h1", PutMachine("m1", MAC)) is None
-    assert isinstance(ask(world, "h1", AddressMachine("m1", POOL, 8_000)), Leased)
+    assert answer(world, "h1", PutMachine("m1", MAC)) is None
+    assert isinstance(answer(world, "h1", AddressMachine("m1", POOL, 8_000)), Leased)
     networks, servers.networks["h2"] = servers.networks["h2"], ()
     world.run_for(20_000)
     world.network.cut_between(["h2"], ["h1", "h3", "h4"])
@@ -338,16 +335,16 @@ def test_the_server_of_a_host_that_was_removed_ends_when_it_is_back() -> None:
     servers = begin(1)
     world = servers.world
     world.run_for(20_000)
-    world.ask("h1", PutMachine("m1", MAC))
+    submit(world, "h1", PutMachine("m1", MAC))
     world.run_for(1_000)
-    world.ask("h1", AddressMachine("m1", POOL, 8_000))
+    submit(world, "h1", AddressMachine("m1", POOL, 8_000))
     world.run_for(5_000)
     assert servers.offers["h2"]
     former = world.hosts["h2"].settings.peer
     for other in ("h1", "h3", "h4"):
         world.cut("h2", other)
     world.run_for(12_000)
-    world.ask("h1", RemovePeers((former,), 10_000, off=True))
+    submit(world, "h1", RemovePeers((former,), 10_000, off=True))
     world.run_for(5_000)
     world.network.mend_all()
     world.run_for(20_000)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import allocate_all, answer, confirm_renamed, leased
+from support.holders import allocate_all, confirm_renamed, leased
 from support.two_rings import FAR, MAC, OTHER, STAYS, give_up, two_rings
+from support.verbs import answer, refusal, restart
 
 from ringipam.api.cluster import Connect, Rejoin
 from ringipam.api.leases import Allocate, ClaimAddress, Leases, Release
 from ringipam.api.views import ShowStatus
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, NotFoundError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
 from ringipam.model.lease import DESCRIPTION
 from sim.checkers.base import Violation
@@ -43,7 +44,8 @@ def test_a_brought_machine_stays_a_machine_if_it_is_added_afterwards_or_has_the_
     brought = leased(answer(world, "h4", Allocate(holder, None, 8_000)))
 
     give_up(world, ["h4"])
-    answer(world, "h1", PutMachine("m1", MAC))
+    if not is_added_before:
+        answer(world, "h1", PutMachine("m1", MAC))
     give_up(world, ["h5", "h6"])
 
     listed = answer(world, "h1", Leases(cluster=True)).leases
@@ -60,15 +62,11 @@ def test_the_former_name_is_refused_until_the_claim_of_the_device_is_repeated(he
     stays = leased(answer(world, "h1", ClaimAddress("machine:m1", FAR[0], 27, 8_000)))
 
     give_up(world)
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(15_000)
+    restart(world, "h2", run_ms=15_000)
 
     for verb in allocate, Release("machine:m1"), RemoveMachine("m1"), PutMachine("m1", OTHER):
         for host in "h2", "h5":
-            refusal = answer(world, host, verb)
-            assert isinstance(refusal, InUseError)
-            assert brought.interface in refusal.message
+            refusal(world, host, verb, InUseError, brought.interface)
 
     confirm_renamed(world)
 
@@ -120,7 +118,7 @@ def test_the_checker_guards_such_a_device_until_its_release_on_any_host() -> Non
     confirm_renamed(world)
     second = Use("container", "web", "h2", brought.span)
     world.crash("h1")  # where the claim was repeated
-    assert isinstance(answer(world, "h2", Release("m1.brought")), Exception)
+    refusal(world, "h2", Release("m1.brought"), NotFoundError, "was claimed on h4")
 
     with pytest.raises(Violation, match=r"device m1\.brought"):
         checker.begins(second)

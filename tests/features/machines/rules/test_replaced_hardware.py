@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 from support.former_machines import with_a_machine
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
 from support.two_rings import FAR, MAC, OTHER, give_up, two_rings
+from support.verbs import answer, refusal, restart, submit, until, warnings
 
 from ringipam.api.cluster import AddRange, Apply, Prime
 from ringipam.api.leases import ClaimAddress
-from ringipam.api.views import ShowStatus
 from ringipam.core.wire.gossip import Members, Rumour
-from ringipam.errors import NotReadyError
+from ringipam.errors import NotReadyError, RequestError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.plan import Plan, Pool
@@ -81,7 +81,7 @@ def test_changes_that_meet_while_the_owner_is_down_leave_the_machine_as_it_was(
     first = world.ask("h3", PutMachine("m1", OTHER))
     world.run_for(later_ms)
     second = world.ask("h1", PutMachine("m1", mac, description))
-    world.run_until(lambda: not first.open, 30_000)
+    until(world, lambda: not first.open, 30_000)
     world.run_for(500)
     world.restart("h2")
     world.run_for(40_000)
@@ -97,9 +97,9 @@ def test_a_change_that_has_missed_another_one_does_not_undo_that(world: World) -
     leased(answer(world, "h1", ADDRESS))
     world.restart("h3")
     world.run_for(10_000)
-    assert "switch one of them off" in str(answer(world, "h3", ADDRESS)), "it has the lease, and not the document"
+    refusal(world, "h3", ADDRESS, RequestError, "switch one of them off")  # it has the lease, and not the document
 
-    assert "repeat yours" in str(answer(world, "h3", PutMachine("m1", THIRD)))
+    refusal(world, "h3", PutMachine("m1", THIRD), NotReadyError, "repeat yours")
     world.run_for(30_000)
     assert hardware(world) == [OTHER]
 
@@ -108,11 +108,11 @@ def test_a_change_that_has_missed_another_one_does_not_undo_that(world: World) -
 
 
 def test_a_name_of_two_machines_gets_no_first_address(world: World) -> None:
-    world.ask("h1", PutMachine("m2", OTHER))
-    world.ask("h3", PutMachine("m2", THIRD))
+    submit(world, "h1", PutMachine("m2", OTHER))
+    submit(world, "h3", PutMachine("m2", THIRD))
     world.run_for(5_000)
 
-    assert "at the same time" in str(answer(world, "h1", AddressMachine("m2", "metal", 8_000)))
+    refusal(world, "h1", AddressMachine("m2", "metal", 8_000), RequestError, "at the same time")
 
 
 def test_status_names_a_machine_that_came_from_another_ring_with_its_old_hardware() -> None:
@@ -125,14 +125,14 @@ def test_status_names_a_machine_that_came_from_another_ring_with_its_old_hardwar
     give_up(world, ["h6"])
     world.network.mend_all()
     give_up(world, ["h4", "h5"])
-    assert f"as {MAC}, and this host knew it as {OTHER}" in str(answer(world, "h4", ShowStatus())["warnings"])
+    assert f"as {MAC}, and this host knew it as {OTHER}" in warnings(world, "h4")
 
     assert answer(world, "h1", PutMachine("m1", MAC)) is None
-    assert "try again in 15 s" in str(answer(world, "h1", PutMachine("m1", OTHER)))
+    refusal(world, "h1", PutMachine("m1", OTHER), NotReadyError, "try again in 15 s")
     world.run_for(15_000)
     assert answer(world, "h1", PutMachine("m1", OTHER)) is None
 
-    assert "was brought" not in str(answer(world, "h4", ShowStatus())["warnings"])
+    assert "was brought" not in warnings(world, "h4")
     assert hardware(world) == [OTHER]
 
 
@@ -142,7 +142,7 @@ def test_a_failed_change_on_a_host_that_was_down_does_not_bring_removed_hardware
         answer(world, "h1", verb)
     world.restart("h3")
 
-    assert isinstance(answer(world, "h3", PutMachine("m1", OTHER)), NotReadyError)
+    refusal(world, "h3", PutMachine("m1", OTHER), NotReadyError)
 
     world.run_for(40_000)
     assert hardware(world) == [OTHER]
@@ -163,8 +163,8 @@ def test_an_old_disk_does_not_replace_hardware_that_it_has_forgotten(world: Worl
     world.run_for(60_000)
 
     assert hardware(world, "m2") == [OTHER]
-    assert f"is {THIRD}, but {OTHER} has its address" in str(answer(world, "h1", ShowStatus())["warnings"])
-    assert "switch one of them off" in str(answer(world, "h1", address))
+    assert f"is {THIRD}, but {OTHER} has its address" in warnings(world, "h1")
+    refusal(world, "h1", address, RequestError, "switch one of them off")
 
     assert answer(world, "h1", PutMachine("m2", THIRD)) is None
     assert hardware(world, "m2") == [THIRD]
@@ -204,7 +204,7 @@ def test_a_failed_change_on_an_old_disk_does_not_undo_the_one_that_it_has_forgot
     world.went_back(world.hosts["h3"], earlier, "its disk was put back")
     world.restart("h3")
 
-    assert "not confirmed" in str(answer(world, "h3", PutMachine("m1", OTHER)))
+    refusal(world, "h3", PutMachine("m1", OTHER), NotReadyError, "not confirmed")
 
     world.network.mend_all()
     world.run_for(60_000)
@@ -228,7 +228,7 @@ def test_no_request_with_an_outdated_lease_takes_the_address_from_the_new_hardwa
         assert answer(world, "h1", PutMachine("m1", OTHER, description)) is None
     world.restart("h3")
 
-    answer(world, "h3", verb)
+    answer(world, "h3", verb, may_fail=NotReadyError)
 
     world.run_for(40_000)
     assert hardware(world) == [OTHER]
@@ -290,10 +290,9 @@ def test_the_repetition_of_a_change_that_only_its_host_knows_does_not_succeed(wo
     world.network.cut_between(["h1"], ["h2", "h3", "h4"])
 
     for mac in OTHER, OTHER, MAC, OTHER, OTHER:
-        assert isinstance(answer(world, "h1", PutMachine("m1", mac)), NotReadyError)
+        refusal(world, "h1", PutMachine("m1", mac), NotReadyError)
         if restarts:
-            world.crash("h1")
-            world.restart("h1")
+            restart(world, "h1")
 
     world.network.mend_all()
     world.run_for(15_000)
@@ -329,7 +328,7 @@ def test_a_removal_does_not_forget_a_machine_whose_new_address_it_learns_of_mean
         answer(world, "h1", verb)
     world.restart("h3")
 
-    assert "see `ringipam machine list`" in str(answer(world, "h3", RemoveMachine("m1")))
+    refusal(world, "h3", RemoveMachine("m1"), NotReadyError, "see `ringipam machine list`")
 
 
 def test_a_host_that_has_just_started_does_not_replace_hardware_without_its_address(world: World) -> None:
@@ -337,7 +336,7 @@ def test_a_host_that_has_just_started_does_not_replace_hardware_without_its_addr
     world.run_for(15_000)
     leased(answer(world, "h1", ADDRESS))
     world.restart("h3")
-    assert isinstance(answer(world, "h3", PutMachine("m1", OTHER)), NotReadyError)
+    refusal(world, "h3", PutMachine("m1", OTHER), NotReadyError)
     world.run_for(5_000)
 
     assert answer(world, "h3", PutMachine("m1", OTHER)) is None
@@ -348,7 +347,7 @@ def test_the_old_hardware_stays_after_an_unconfirmed_change_once_its_address_is_
     leased(answer(world, "h2", ADDRESS))
     world.run_for(3_000)
     world.network.cut_between(["h3"], ["h1", "h2", "h4"])
-    world.ask("h3", PutMachine("m1", OTHER))
+    submit(world, "h3", PutMachine("m1", OTHER))
     world.run_for(1_000)
     world.crash("h3")
 
@@ -363,12 +362,12 @@ def test_the_old_hardware_stays_after_an_unconfirmed_change_once_its_address_is_
 def test_the_old_hardware_stays_if_a_host_that_has_missed_half_of_a_change_confirms_its_address(world: World) -> None:
     address = leased(answer(world, "h1", ADDRESS)).at
     world.run_for(5_000)
-    world.ask("h1", PutMachine("m1", OTHER))
-    assert world.run_until(lambda: not world.hosts["h4"].disk.durable.register[address].lease.mac, 2_000)
+    submit(world, "h1", PutMachine("m1", OTHER))
+    until(world, lambda: not world.hosts["h4"].disk.durable.register[address].lease.mac, 2_000)
     world.crash("h4")
     world.run_for(30_000)
     world.network.cut_between(["h3", "h4"], ["h1", "h2"])
-    world.ask("h3", PutMachine("m1", THIRD))
+    submit(world, "h3", PutMachine("m1", THIRD))
     world.run_for(1_000)
     world.crash("h3")
     world.restart("h4")
@@ -402,7 +401,7 @@ def test_the_address_is_not_confirmed_for_the_old_hardware_if_the_new_one_turns_
 
     assert answer(world, "h3", PutMachine("m1", MAC)) is None
 
-    assert "see `ringipam machine list`" in str(answer(world, "h3", ADDRESS))
+    refusal(world, "h3", ADDRESS, NotReadyError, "see `ringipam machine list`")
 
 
 def test_the_undoing_of_a_failed_request_spares_an_address_that_a_later_one_was_told(
@@ -413,7 +412,7 @@ def test_the_undoing_of_a_failed_request_spares_an_address_that_a_later_one_was_
     first = world.ask("h1", AddressMachine("m1", "metal", 10_000))
     world.run_for(10_100)
     world.network.mend_all()
-    assert world.run_until(lambda: not world.hosts["h1"].peer.lasting.obstacle(), 4_000)
+    until(world, lambda: not world.hosts["h1"].peer.lasting.obstacle(), 4_000)
 
     leased(answer(world, "h1", ADDRESS))
 

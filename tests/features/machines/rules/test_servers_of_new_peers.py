@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from support.holders import answer, leased
+from support.holders import leased
 from support.two_rings import give_up, two_rings
+from support.verbs import answer, refusal, restart
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.api.views import ShowStatus
+from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.plan import Plan, Pool
 from sim.features.machines.daemon import POOL, SPAN, Servers
@@ -43,13 +45,11 @@ def test_s30_the_other_ring_releases_no_machine_before_a_server_that_hangs_has_e
     world = servers.world
     servers.hang = True
     give_up(world)
-    assert "DHCP server" in answer(world, "h1", Release("machine:m1")).message
+    refusal(world, "h1", Release("machine:m1"), NotReadyError, "DHCP server")
     assert servers.offers["h4"] == {ADDRESS: MAC}
 
     servers.hang = False
-    world.crash("h4")
-    world.restart("h4")
-    world.run_for(10_000)
+    restart(world, "h4", run_ms=10_000)
 
     assert servers.offers["h4"] == {}
     assert answer(world, "h1", Release("machine:m1")).leases

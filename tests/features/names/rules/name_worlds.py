@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from support.worlds import answer, world_of
+from support.verbs import answer, until
+from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.request import Verb
@@ -36,7 +37,7 @@ def with_set(hosts: int = 3, pattern: str = WEB, **more: Any) -> World:
 
 
 def apply(world: World, pools: dict[str, Any]) -> None:
-    assert isinstance(answer(world, "h1", Apply(read_plan({"pool": pools}))), dict)
+    answer(world, "h1", Apply(read_plan({"pool": pools})))
     world.run_for(1_000)
 
 
@@ -64,7 +65,7 @@ def begin(world: World, host: str, verb: Verb) -> list[Any]:
 
 
 def end(world: World, answers: list[Any]) -> Any:
-    assert world.run_until(lambda: bool(answers), 40_000)
+    until(world, lambda: bool(answers), 40_000)
     return answers[0]
 
 
@@ -92,4 +93,4 @@ def holders(world: World, host: str = "h1") -> dict[str, str]:
 def until_state(world: World, host: str, state: str, name: str = "web") -> None:
     """Stop in the very step in which the host writes or learns the state."""
     contents = world.hosts[host].peer.shared.contents
-    assert world.run_until(lambda: f'"state":"{state}"' in contents.get(f"names/{name}", ""), 10_000)
+    until(world, lambda: f'"state":"{state}"' in contents.get(f"names/{name}", ""), 10_000)

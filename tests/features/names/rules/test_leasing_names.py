@@ -18,8 +18,8 @@ from name_worlds import (
     with_pools,
     with_set,
 )
-from support.holders import cut_off, leased
-from support.worlds import answer
+from support.holders import leased
+from support.verbs import answer, cut_off
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, Release

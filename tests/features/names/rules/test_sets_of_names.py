@@ -21,8 +21,9 @@ from name_worlds import (
     with_pools,
     with_set,
 )
-from support.holders import cut_off, leased
-from support.worlds import answer, with_old_host
+from support.holders import leased
+from support.verbs import answer, cut_off, restart, submit, until
+from support.worlds import with_old_host
 
 from ringipam.api.leases import Allocate, Release
 from ringipam.core.wire.gossip import CompareRegister, StoreDocuments
@@ -179,7 +180,7 @@ def test_a_closed_set_is_proposed_again_before_it_is_active() -> None:
     world.run_for(1_000)
     adding = begin(world, "h2", add())
     contents, closed = world.hosts["h2"].peer.shared.contents, world.hosts["h1"].peer.shared.contents["names/web"]
-    assert world.run_until(lambda: contents["names/web"] != closed, 1_000)
+    until(world, lambda: contents["names/web"] != closed, 1_000)
     cut_off(world, "h2")
 
     assert "the set web is proposed" in refused(world, "h2", lease("x")).message
@@ -222,7 +223,7 @@ def test_a_removal_waits_for_a_member_that_only_another_host_knows() -> None:
     for other in "h2", "h3":
         world.cut(other, "h1", both=False)
     newcomer.start()
-    assert world.run_until(lambda: "names/web" in newcomer.peer.shared.contents, 1_000)
+    until(world, lambda: "names/web" in newcomer.peer.shared.contents, 1_000)
     world.network.unsaid = GOSSIP
     cut_off(world, "h4")
     for other in "h2", "h3":
@@ -235,7 +236,7 @@ def test_a_removal_waits_for_a_member_that_only_another_host_knows() -> None:
 @pytest.mark.parametrize(("verb", "state"), [(add(), "proposed"), (remove(), "closed")], ids=["add", "remove"])
 def test_a_command_can_be_repeated_after_its_host_has_crashed(verb: object, state: str) -> None:
     world = with_pools() if state == "proposed" else with_set()
-    world.ask("h1", verb)
+    submit(world, "h1", verb)
     until_state(world, "h2", state)
     world.crash("h1")
     assert "no answer from h1" in refused(world, "h2", verb).message
@@ -257,18 +258,14 @@ def test_a_host_of_release_0_3_holds_up_a_new_set_until_it_is_upgraded() -> None
     assert world.network.linked("h2", "h3")
 
     old, world.hosts["h3"].core = world.hosts["h3"].core, None
-    world.crash("h3")
-    world.restart("h3")
-    world.run_for(10_000)
+    restart(world, "h3", run_ms=10_000)
     done(world, "h1", add())
 
     world.hosts["h3"].core = old
-    world.crash("h3")
-    world.restart("h3")
-    world.run_for(10_000)
+    restart(world, "h3", run_ms=10_000)
     address = leased(answer(world, "h3", Allocate("old", None, 5_000, pool="servers"))).at
     name = done(world, "h2", lease("new"))["name"]
     assert holders(world) == {f"web-{address % 64:03}": "old", name: "new"}
     assert "h3" in refused(world, "h2", remove()).message
-    assert world.run_until(lambda: world.converged, 30_000, 100)
+    until(world, lambda: world.converged, 30_000, 100)
     assert world.network.linked("h2", "h3")

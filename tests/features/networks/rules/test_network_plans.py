@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 from support.holders import leased
-from support.nexthops import ask
+from support.verbs import answer, refusal, until
 
 from ringipam.api.cluster import Apply, Prime, ShowPlan
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.api.views import ShowStatus
-from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestError, RingIpamError
+from ringipam.errors import InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.networks.requests import CreateNetwork, DeleteNetwork, ShowNetworks, check_network_name
 from ringipam.model.address import Cidr, enclosing, parse_cidr
 from ringipam.model.lease import ROLE, VIA, gateway_id
@@ -33,20 +33,19 @@ def ring(seed: int = 1, *, older: str = "", checked: bool = True) -> World:
         host.core = core if name == older else None
         host.settings = replace(host.settings, tags=() if name == older else (TAG,))
         host.start()
-    ask(world, "h1", Prime(10_000))
+    answer(world, "h1", Prime(10_000))
     world.run_for(5_000)
     return world
 
 
 def create(world: World, name: str, **options) -> Cidr:
-    answer = ask(world, "h1", CreateNetwork(name, **options))
-    assert not isinstance(answer, RingIpamError), answer
-    return parse_cidr(answer["network"]["subnets"][0])
+    found = answer(world, "h1", CreateNetwork(name, **options))
+    return parse_cidr(found["network"]["subnets"][0])
 
 
 def plan(world: World, host: str = "h1") -> dict:
     world.run_for(3_000)
-    return ask(world, host, ShowPlan())["plan"]
+    return answer(world, host, ShowPlan())["plan"]
 
 
 def test_a_network_is_a_tagged_pool_and_a_table_and_can_be_created_again() -> None:
@@ -58,9 +57,9 @@ def test_a_network_is_a_tagged_pool_and_a_table_and_can_be_created_again() -> No
         "pool": {"red": {"cidr": str(subnet), "hosts": [TAG]}},
         "network": {"red": {"subnets": [str(subnet)]}},
     }
-    assert not ask(world, "h2", CreateNetwork("red"))["changed"]
-    assert isinstance(ask(world, "h2", CreateNetwork("red", size=24)), InUseError)
-    assert leased(ask(world, "h3", Allocate("db", None, 5_000, pool="red"))).at in subnet.range
+    assert not answer(world, "h2", CreateNetwork("red"))["changed"]
+    refusal(world, "h2", CreateNetwork("red", size=24), InUseError)
+    assert leased(answer(world, "h3", Allocate("db", None, 5_000, pool="red"))).at in subnet.range
 
 
 @pytest.mark.parametrize("block", [None, 28, 22])
@@ -68,11 +67,11 @@ def test_a_subnet_with_a_lease_or_in_a_block_is_skipped(block: int | None) -> No
     first, world = create(ring(), "red", size=26), ring()
     taken = enclosing(first.start, min(block or 26, 26))
     if block is None:
-        leased(ask(world, "h3", ClaimAddress("c1", first.start + 9, 16, 5_000)))
+        leased(answer(world, "h3", ClaimAddress("c1", first.start + 9, 16, 5_000)))
     else:
-        assert leased(ask(world, "h3", AllocateBlock("b", block, taken, 10_000))).at != first.start or block > 26
+        assert leased(answer(world, "h3", AllocateBlock("b", block, taken, 10_000))).at != first.start or block > 26
 
-    assert "is not empty" in ask(world, "h1", CreateNetwork("red", subnet=first)).message
+    refusal(world, "h1", CreateNetwork("red", subnet=first), InUseError, "is not empty")
     assert plan(world) == {}
     assert not create(world, "red", size=26).range.intersect(taken.range)
 
@@ -84,40 +83,39 @@ def test_hosts_that_create_at_once_agree_on_one_name_and_keep_two_names_apart(se
     names = {"h1": "red", "h2": "red", "h3": f"blue{seed}"}
     requests = [world.ask(host, CreateNetwork(name, size=18)) for host, name in names.items()]
     requests.append(world.ask("h2", CreateNetwork(f"green{seed}", size=18)))
-    assert world.run_until(lambda: not any(request.open for request in requests), 30_000)
+    until(world, lambda: not any(request.open for request in requests), 30_000)
 
     subnets = [request.answer["network"]["subnets"][0] for request in requests]
     assert subnets[0] == subnets[1]
     assert len(set(subnets)) == 3
     shown = plan(world, "h3")
     assert {pool["cidr"] for pool in shown["pool"].values()} == set(subnets)
-    assert not ask(world, "h3", ShowStatus())["warnings"]
+    assert not answer(world, "h3", ShowStatus())["warnings"]
 
 
 def test_a_silent_host_is_named_and_a_subnet_goes_on_without_it() -> None:
     world = ring()
     world.crash("h3")
 
-    refusal = ask(world, "h1", CreateNetwork("red"))
-    assert isinstance(refusal, NotReadyError)
-    assert "no answer from h3" in refusal.message
+    error = refusal(world, "h1", CreateNetwork("red"), NotReadyError)
+    assert "no answer from h3" in error.message
     assert plan(world) == {}
 
-    subnet = parse_cidr(refusal.message.rpartition("--subnet ")[2])
-    assert "h3" in ask(world, "h1", CreateNetwork("red", subnet=subnet))["warnings"][0]
+    subnet = parse_cidr(error.message.rpartition("--subnet ")[2])
+    assert "h3" in answer(world, "h1", CreateNetwork("red", subnet=subnet))["warnings"][0]
 
 
 def test_a_host_of_release_0_4_is_left_out_and_its_apply_opens_nothing() -> None:
     world = ring(older="h3")
-    assert "an earlier release runs on h3" in ask(world, "h1", CreateNetwork("red")).message
+    refusal(world, "h1", CreateNetwork("red"), NotReadyError, "an earlier release runs on h3")
     create(world, "red", subnet=parse_cidr("10.32.240.0/20"))
     before = plan(world)
 
-    assert [one["host"] for one in ask(world, "h1", ShowNetworks())["left_out"]] == ["h3"]
-    assert "h3 cannot keep networks apart" in " ".join(ask(world, "h2", ShowStatus())["warnings"])
-    assert isinstance(ask(world, "h3", Allocate("db", None, 2_000, pool="red")), RingIpamError)
+    assert [one["host"] for one in answer(world, "h1", ShowNetworks())["left_out"]] == ["h3"]
+    assert "h3 cannot keep networks apart" in " ".join(answer(world, "h2", ShowStatus())["warnings"])
+    refusal(world, "h3", Allocate("db", None, 2_000, pool="red"), OutOfRangeError)
 
-    assert ask(world, "h3", Apply(Plan()))["changes"]
+    assert answer(world, "h3", Apply(Plan()))["changes"]
     world.run_for(3_000)
     assert plan(world) == before
 
@@ -150,30 +148,30 @@ def test_apply_may_grow_a_network_but_neither_shrink_nor_remove_it() -> None:
         )
 
     world = ring()
-    assert ask(world, "h1", sized("10.32.16.0/20"))["changes"]
+    assert answer(world, "h1", sized("10.32.16.0/20"))["changes"]
 
     for verb in sized("10.32.16.0/21"), Apply(Plan()), Apply(read_plan(written(network={}))):
-        assert "open it to all containers" in ask(world, "h1", verb).message
-    assert ask(world, "h1", sized("10.32.0.0/19"))["changes"]
+        refusal(world, "h1", verb, RequestError, "open it to all containers")
+    assert answer(world, "h1", sized("10.32.0.0/19"))["changes"]
 
 
 def test_one_network_more_than_the_plan_has_pools_is_refused_at_once() -> None:
     world = ring()
     pools = {f"p{number}": Pool(f"10.32.{number}.0/30") for number in range(POOLS_MAX)}
-    assert ask(world, "h1", Apply(Plan(pools)))["changes"]
+    assert answer(world, "h1", Apply(Plan(pools)))["changes"]
     began_ms = world.elapsed_ms
 
-    assert isinstance(ask(world, "h1", CreateNetwork("red", size=28)), NoSpaceError)
+    refusal(world, "h1", CreateNetwork("red", size=28), NoSpaceError)
     assert world.elapsed_ms < began_ms + 100
 
 
 def test_after_a_removal_hosts_release_their_gateways_of_cni() -> None:
     world = ring(checked=False)  # the checkers know only the releases of users
     subnet = create(world, "red")
-    leased(ask(world, "h2", Allocate(gateway_id(subnet), subnet, 5_000, "static", {VIA: "cni", ROLE: "gateway"})))
-    ask(world, "h2", LookAround((), (), {}, {}))
+    leased(answer(world, "h2", Allocate(gateway_id(subnet), subnet, 5_000, "static", {VIA: "cni", ROLE: "gateway"})))
+    answer(world, "h2", LookAround((), (), {}, {}))
 
-    assert ask(world, "h1", DeleteNetwork("red"))["changed"]
+    assert answer(world, "h1", DeleteNetwork("red"))["changed"]
 
     assert plan(world, "h2") == {}
     assert not world.hosts["h2"].disk.durable.leases
@@ -182,13 +180,13 @@ def test_after_a_removal_hosts_release_their_gateways_of_cni() -> None:
 def test_a_host_that_can_no_longer_filter_says_why_and_which_containers_are_open() -> None:
     world = ring()
     create(world, "red"), create(world, "blue")
-    leased(ask(world, "h2", Allocate("db", None, 5_000, pool="red")))
+    leased(answer(world, "h2", Allocate("db", None, 5_000, pool="red")))
     world.crash("h2")
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, tags=(), routes="direct")
     world.restart("h2")
     world.run_for(5_000)
 
-    warnings = " ".join(ask(world, "h2", ShowStatus())["warnings"])
+    warnings = " ".join(answer(world, "h2", ShowStatus())["warnings"])
 
     assert "install nftables" in warnings
     assert "containers of red on this host may be open" in warnings
@@ -202,7 +200,7 @@ def test_a_name_that_would_not_work_in_dns_or_docker_is_refused(name: str) -> No
 
     with pytest.raises(RequestError):
         check_network_name(name)
-    assert "name" in ask(world, "h1", Apply(read_plan(tomllib.loads(text)))).message
+    refusal(world, "h1", Apply(read_plan(tomllib.loads(text))), RequestError, "name")
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -217,4 +215,4 @@ def test_a_network_can_be_created_at_once_after_a_start(seed: int, host: str) ->
     world.loop.after(500, world.hosts["h2"].start)
     world.run_for(600)
 
-    assert ask(world, host, CreateNetwork("red"))["changed"]
+    assert answer(world, host, CreateNetwork("red"))["changed"]

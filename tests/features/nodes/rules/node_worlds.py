@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate
-from ringipam.api.views import ShowStatus
 from ringipam.features.nodes.requests import AreNodesWanted, DeclareNode, DialNodes, JudgeNodes
 from sim.world.cluster import World
 
@@ -75,7 +75,3 @@ def due(world: World, uids: dict[str, str], name: str = "h1") -> tuple[str, ...]
 def dial(world: World, name: str, *names: str) -> int:
     """Tell a host of these Nodes. Returns the pause until it wants the next list."""
     return answer(world, name, DialNodes({one: f"{one}:6783" for one in names})).ms
-
-
-def warnings(world: World, name: str = "h1", word: str = "Node") -> list[str]:
-    return [text for text in answer(world, name, ShowStatus())["warnings"] if word in text]

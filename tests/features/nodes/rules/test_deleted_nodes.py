@@ -15,16 +15,15 @@ from node_worlds import (
     switch_off,
     verdict,
     wants_nodes,
-    warnings,
 )
-from support.holders import answer, cut_off, leased
+from support.holders import leased
+from support.verbs import answer, cut_off, lose_disk, refusal, restart, submit, warnings
 
 from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
-from ringipam.errors import RequestError
+from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.features.nodes import declarations, removing
 from ringipam.model.address import parse_address
-from ringipam.model.config import Init, Mode
 from sim.world.cluster import World
 from sim.world.releases import ARCHIVES, released
 
@@ -60,7 +59,7 @@ def test_a_peer_is_not_removed_while_any_member_hears_it() -> None:
 
     assert not wants_nodes(world)
     assert not due(world, FIRST_THREE)
-    assert not warnings(world)
+    assert not warnings(world, "h1", "Node")
 
 
 def test_a_peer_is_not_removed_in_its_first_two_minutes_of_silence() -> None:
@@ -80,7 +79,7 @@ def test_a_peer_that_returns_after_the_verdict_prevents_its_removal() -> None:
     world.restart("h4")
     world.run_for(3_000)
 
-    assert isinstance(answer(world, "h1", removal), RequestError)
+    refusal(world, "h1", removal, RequestError)
 
 
 def test_the_wait_begins_anew_when_a_member_returns_that_may_have_heard_the_peer() -> None:
@@ -113,7 +112,7 @@ def test_a_dead_peer_whose_node_exists_stays_and_the_list_is_read_once_a_minute(
     switch_off(world, "h4")
 
     assert not due(world, nodes("h1", "h2", "h3", "h4"))
-    assert not warnings(world)
+    assert not warnings(world, "h1", "Node")
     world.run_for(58_000)
     assert not wants_nodes(world)
     assert not due(world, FIRST_THREE)
@@ -165,7 +164,7 @@ def test_a_host_that_is_leaving_lets_the_next_one_act() -> None:
     world = ring_of()
     switch_off(world, "h4")
 
-    world.ask("h1", Leave(1_000, drop_leases=True))  # it waits for h4
+    submit(world, "h1", Leave(1_000, drop_leases=True), may_fail=RequestTimeoutError)  # it waits for h4
     world.run_for(5_000)
 
     assert not wants_nodes(world, "h1")
@@ -182,7 +181,7 @@ def test_a_host_that_restarts_without_the_option_neither_acts_nor_is_removed() -
     switch_off(world, "h3", "h4")
 
     assert not due(world, nodes("h1", "h2"), "h2")
-    assert "Nodes of h4 were deleted, but their removal waits for h3," in warnings(world, "h2")[0]
+    assert "Nodes of h4 were deleted, but their removal waits for h3," in warnings(world, "h2", "Node").splitlines()[0]
 
 
 def test_nobody_is_removed_while_another_member_is_silent() -> None:
@@ -191,11 +190,13 @@ def test_nobody_is_removed_while_another_member_is_silent() -> None:
     switch_off(world, "h3", wait_ms=15_000)
 
     assert not due(world, FIRST_THREE)
-    assert warnings(world) == ["the Nodes of h4 were deleted, but their removal waits for h3, which cannot be reached"]
+    assert warnings(world, "h1", "Node").splitlines() == [
+        "the Nodes of h4 were deleted, but their removal waits for h3, which cannot be reached"
+    ]
     world.restart("h3")
     world.run_for(LONG_ENOUGH_MS)
     assert due(world, FIRST_THREE) == ids(world, "h4")
-    assert not warnings(world)
+    assert not warnings(world, "h1", "Node")
 
 
 def test_more_peers_than_one_removal_can_name_are_not_removed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -216,11 +217,11 @@ def test_a_peer_with_a_lease_made_by_hand_is_left_to_the_operator(verb) -> None:
     switch_off(world, "h4")
 
     assert not due(world, FIRST_THREE)
-    assert "claims or blocks that were made by hand" in warnings(world)[0]
+    assert "claims or blocks that were made by hand" in warnings(world, "h1", "Node").splitlines()[0]
     answer(world, "h2", RemovePeers(ids(world, "h4"), 9_000, off=True))
     world.run_for(2_000)
     assert not wants_nodes(world)
-    assert not warnings(world)
+    assert not warnings(world, "h1", "Node")
 
 
 def test_a_lease_made_by_hand_counts_only_while_it_lasts() -> None:
@@ -236,14 +237,13 @@ def test_a_lease_made_by_hand_counts_only_while_it_lasts() -> None:
 
 def test_a_lease_made_by_hand_is_declared_also_after_a_restart_without_the_api_server() -> None:
     world = ring_of()
-    world.crash("h4")
-    world.restart("h4")
+    restart(world, "h4")
     leased(answer(world, "h4", AllocateBlock("lab", 28, None, 9_000)))
     world.run_for(2_000)
     switch_off(world, "h4")
 
     assert not due(world, FIRST_THREE)
-    assert "made by hand" in warnings(world)[0]
+    assert "made by hand" in warnings(world, "h1", "Node").splitlines()[0]
 
 
 def test_a_peer_whose_name_another_node_has_is_left_to_the_operator() -> None:
@@ -251,28 +251,25 @@ def test_a_peer_whose_name_another_node_has_is_left_to_the_operator() -> None:
     switch_off(world, "h4")
 
     assert not due(world, FIRST_THREE | {"h4": "a new uid"})
-    assert "another Node has its name" in warnings(world)[0]
+    assert "another Node has its name" in warnings(world, "h1", "Node").splitlines()[0]
 
 
 @pytest.mark.parametrize("name", ["h1", "h4"])
 def test_a_peer_whose_name_a_living_peer_has_is_left_to_the_operator(name: str) -> None:
     world = ring_of()
-    world.crash(name)
-    world.lose_disk(world.hosts[name], Init(Mode.OBSERVER))
-    world.restart(name)
+    lose_disk(world, name)
     declare(world, name, uid="")
     world.run_for(LONG_ENOUGH_MS)
 
     assert not due(world, nodes("h2", "h3"))
-    assert "a living peer has its name" in warnings(world)[0]
+    assert "a living peer has its name" in warnings(world, "h1", "Node").splitlines()[0]
 
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_peer_stays_the_node_that_was_deleted_while_it_ran(restarts: bool) -> None:
     world = ring_of()
     if restarts:
-        world.crash("h4")
-        world.restart("h4")
+        restart(world, "h4")
     declare(world, "h4", uid="")
     world.run_for(10_000)
     switch_off(world, "h4")
@@ -287,7 +284,7 @@ def test_a_peer_follows_its_node_when_that_is_registered_again() -> None:
     switch_off(world, "h4")
 
     assert not due(world, FIRST_THREE | {"h4": "again"})
-    assert not warnings(world)
+    assert not warnings(world, "h1", "Node")
 
 
 def test_documents_do_not_pile_up_as_nodes_are_replaced() -> None:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from node_worlds import configure, dial, warnings
-from support.holders import answer, leased
+from node_worlds import configure, dial
+from support.holders import leased
+from support.verbs import answer, restart, submit, warnings
 
 from ringipam.api.cluster import Forget, Prime
 from ringipam.api.leases import Allocate
@@ -56,7 +57,7 @@ def test_a_new_node_joins_after_the_seeds_are_gone() -> None:
 def test_the_wait_for_an_older_ring_begins_when_the_api_server_has_answered() -> None:
     world = no_ring()
     start(world, "h1", "seed=h1")
-    world.ask("h1", Prime(300_000))
+    submit(world, "h1", Prime(300_000))
     world.run_for(20_000)
     world.hosts["h1"].paused_until = world.loop.now + 10_000  # this usually begins the wait anew
     world.run_for(30_000)
@@ -75,7 +76,7 @@ def test_a_seed_does_not_vote_before_its_api_server_has_answered() -> None:
     start(world, "h1")
     start(world, "h2")
     dial(world, "h1", "h1", "h2")
-    world.ask("h1", Prime(300_000))
+    submit(world, "h1", Prime(300_000))
 
     world.run_for(30_000)
     assert not cluster_of(world, "h1")
@@ -89,7 +90,7 @@ def test_a_new_seed_finds_the_one_node_of_a_thousand_that_has_the_ring() -> None
     world.crash("h1")
     world.crash("h2")
     start(world, "new", "seed=new")
-    world.ask("new", Prime(300_000))
+    submit(world, "new", Prime(300_000))
     world.run_for(20_000)
 
     dial(world, "new", *THOUSAND, "h3", "new")
@@ -101,8 +102,7 @@ def test_a_new_seed_finds_the_one_node_of_a_thousand_that_has_the_ring() -> None
 
 def test_a_host_with_a_ring_does_not_wait_for_the_api_server() -> None:
     world = formed()
-    world.crash("h3")
-    world.restart("h3")
+    restart(world, "h3")
 
     leased(answer(world, "h3", Allocate("pod", None, 4_000)))
 
@@ -119,7 +119,7 @@ def test_the_addresses_are_neither_peers_nor_stored_and_go_with_their_nodes() ->
 
     dial(world, "h3", "h2", "h3")
     assert dialled(world, "h3") == {"h2"}
-    assert warnings(world, "h3", "cannot reach") == ["cannot reach h2:6783: refused"]
+    assert warnings(world, "h3", "cannot reach") == "cannot reach h2:6783: refused"
 
     answer(world, "h3", Forget("h2:6783"))
     dial(world, "h3", "h2", "h3")

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 
 import pytest
-from support.holders import answer, apply, cut_off
+from support.holders import apply
+from support.verbs import answer, cut_off, restart
 from support.worlds import world_of
 
 from ringipam.api.cluster import AddRange, Apply, Leave, Rejoin, RemovePeers
@@ -140,8 +141,7 @@ def test_what_exists_is_no_news_for_a_new_host_or_after_a_start():
     answer(world, "h1", AddRange(parse_cidr("10.7.0.0/24"), 20_000))
     news(world)
 
-    world.crash("h3")
-    world.restart("h3")
+    restart(world, "h3")
     world.add_host("h4", "observer", ["h1"]).start()
 
     assert news(world, 30_000) == on("h1 h2 h3", "h4 joined the ring")

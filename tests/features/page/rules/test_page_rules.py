@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from support.holders import answer, leased
+from support.holders import leased
+from support.verbs import answer
 from support.worlds import allocate, world_of
 
 from ringipam.api.leases import Allocate, AllocateBlock, Release

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from support.worlds import answer, world_of
+from support.verbs import answer, answer_or_refusal
+from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, Release
 from ringipam.api.request import Answer
-from ringipam.api.views import ShowStatus
 from ringipam.errors import RingIpamError
 from ringipam.features.pods.requests import ChooseKept, Chosen, NoteKept, ShowKept
 from ringipam.model.address import parse_cidr
@@ -41,8 +41,8 @@ def request(container: str, pod: str = "pg-0", subnet: str = SUBNET) -> Allocate
 
 
 def add(world: World, host: str, container: str, pod: str = "pg-0", subnet: str = SUBNET) -> Answer:
-    chosen = answer(world, host, ChooseKept(request(container, pod, subnet)))
-    found = answer(world, host, chosen.verb) if isinstance(chosen, Chosen) else chosen
+    chosen = answer_or_refusal(world, host, ChooseKept(request(container, pod, subnet)))
+    found = answer_or_refusal(world, host, chosen.verb) if isinstance(chosen, Chosen) else chosen
     if isinstance(found, AllLeased):
         answer(world, host, NoteKept(tuple(one.lease for one in found.leased if one.new)))
     return found
@@ -57,14 +57,9 @@ def start(world: World, host: str, container: str, pod: str = "pg-0", subnet: st
 
 
 def stop(world: World, host: str, container: str) -> None:
-    assert not isinstance(answer(world, host, Release(container)), RingIpamError)
+    answer(world, host, Release(container))
 
 
 def kept(world: World, host: str = "h1") -> list[tuple[str, str]]:
     found: Any = answer(world, host, ShowKept())
     return [(one["service"], one["address"]) for one in found["kept"]]
-
-
-def warnings(world: World, host: str) -> str:
-    found: Any = answer(world, host, ShowStatus())
-    return "\n".join(found["warnings"])

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from pod_worlds import apply, keeping, start, stop
-from support.worlds import answer
+from support.verbs import answer, restart, submit
 
 from ringipam.api.host import NAMED_GATEWAY, LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
@@ -38,7 +38,7 @@ def gateway(world: World, subnet: str = SUBNET, labels: dict[str, str] = CHOSEN,
 def stays(world: World, lease: Lease, seconds: int, *, is_on_interface: bool = False) -> bool:
     """Let time pass, in which the daemon of h1 tells what its interfaces have."""
     for _ in range(seconds):
-        world.ask("h1", LookAround(needs={lease.at: OWN} if is_on_interface else {}))
+        submit(world, "h1", LookAround(needs={lease.at: OWN} if is_on_interface else {}))
         world.run_for(1_000)
     return lease.lease in world.hosts["h1"].peer.leases
 
@@ -85,9 +85,7 @@ def test_after_a_start_a_gateway_stays_until_the_daemon_has_seen_the_interfaces(
     lease = gateway(world)
     assert stays(world, lease, 25)
 
-    world.crash("h1")
-    world.restart("h1")
-    world.run_for(60_000)
+    restart(world, "h1", run_ms=60_000)
 
     assert stays(world, lease, 29)
     assert not stays(world, lease, 6)

@@ -6,14 +6,14 @@ import re
 from typing import Any
 
 import pytest
-from pod_worlds import KEEP, SUBNET, add, apply, keeping, kept, request, start, stop, warnings
-from support.absences import lose_disk
-from support.worlds import answer, world_of
+from pod_worlds import KEEP, SUBNET, add, apply, keeping, kept, request, start, stop
+from support.verbs import answer, lose_disk, refusal, restart, warnings
+from support.worlds import SOON_MS, world_of
 
 from ringipam.api.cluster import AddRange
 from ringipam.api.leases import AllLeased, Allocate, Leased
 from ringipam.api.views import Why
-from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestTimeoutError
+from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RequestTimeoutError
 from ringipam.features.pods.requests import ChooseKept, Chosen, ForgetKept, ShowKept
 from ringipam.model.address import parse_address, parse_cidr
 from sim.world.cluster import World
@@ -22,7 +22,10 @@ from sim.world.releases import ARCHIVES, released
 
 def exhaust(world: World, host: str, prefix: str) -> set[str]:
     """Allocate all that the subnet has left."""
-    answers = [answer(world, host, Allocate(f"{prefix}{n}", parse_cidr(SUBNET), 5_000)) for n in range(15)]
+    answers = [
+        answer(world, host, Allocate(f"{prefix}{n}", parse_cidr(SUBNET), 5_000), may_fail=NoSpaceError)
+        for n in range(15)
+    ]
     assert not isinstance(answers[-1], Leased)
     return {str(one.lease.address) for one in answers if isinstance(one, Leased)}
 
@@ -50,9 +53,9 @@ def test_a_pod_is_refused_while_its_predecessor_has_the_address() -> None:
     address = start(world, "h1", "old")
 
     for host, holder in ("h1", "pod db/pg-0"), ("h2", "old"):
-        refusal = add(world, host, "new")
-        assert isinstance(refusal, InUseError)
-        assert refusal.message == f"{address} is in use by {holder} on h1"
+        error = add(world, host, "new")
+        assert isinstance(error, InUseError)
+        assert error.message == f"{address} is in use by {holder} on h1"
 
 
 def test_a_pod_of_a_dead_host_gets_its_address_within_45_s_after_the_removal() -> None:
@@ -61,9 +64,9 @@ def test_a_pod_of_a_dead_host_gets_its_address_within_45_s_after_the_removal() -
     world.orders.kill(world.hosts["h3"])
     world.run_for(20_000)
 
-    refusal = add(world, "h2", "new")
-    assert isinstance(refusal, RequestTimeoutError)
-    assert "h3 owns it (unreachable" in refusal.message
+    error = add(world, "h2", "new")
+    assert isinstance(error, RequestTimeoutError)
+    assert "h3 owns it (unreachable" in error.message
 
     due_ms = world.loop.now + 45_000
     world.orders.remove("h1", world.hosts["h3"].settings.peer)
@@ -76,12 +79,13 @@ def test_a_host_that_has_lost_its_data_names_the_steps_that_keep_the_address_of_
     world = keeping()
     address, former = start(world, "h3", "old"), world.hosts["h3"].settings.peer
     world.run_for(5_000)
-    lose_disk(world, "h3")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h3", down_ms=3_000, run_ms=15_000)
     world.run_for(20_000)
 
     chosen = answer(world, "h3", ChooseKept(request("new")))
     assert isinstance(chosen, Chosen)
-    assert isinstance(answer(world, "h3", chosen.verb), InUseError)
+    refusal(world, "h3", chosen.verb, InUseError)
     assert chosen.advice.startswith("This host has lost its data, and got that lease back from a copy")
     assert re.findall("`ringipam (.*?)`", chosen.advice) == ["release old", "list", f"remove-peer {former} --off"]
 
@@ -95,7 +99,7 @@ def test_a_forgotten_address_stays_forgotten_while_its_lease_goes_on() -> None:
     world = keeping()
     address = start(world, "h1", "old")
 
-    assert isinstance(answer(world, "h2", ForgetKept("db/pg-")), NotFoundError)
+    refusal(world, "h2", ForgetKept("db/pg-"), NotFoundError)
     answer(world, "h2", ForgetKept("db/pg-0"))
     world.run_for(30_000)
     assert kept(world) == []
@@ -132,8 +136,8 @@ def test_an_address_for_20_s_is_withheld_after_15_s_and_issued_after_60_s() -> N
     world.run_for(15_000)
     shown: Any = answer(world, "h2", ShowKept())
     why: Any = answer(world, "h2", Why(parse_address(address)))
-    assert not isinstance(answer(world, "h1", Allocate("early", parse_cidr(SUBNET), 1_000)), Leased)
-    assert not isinstance(answer(world, "h2", Allocate("early", parse_cidr(SUBNET), 1_000)), Leased)
+    refusal(world, "h1", Allocate("early", parse_cidr(SUBNET), 1_000), NoSpaceError)
+    refusal(world, "h2", Allocate("early", parse_cidr(SUBNET), 1_000), NoSpaceError)
     assert shown["kept"][0]["idle_since"] < shown["kept"][0]["until"]
     assert why["free"] == "it is kept for db/pg-0: it can only be claimed"
 
@@ -165,9 +169,7 @@ def test_a_missing_document_is_restored_from_the_lease() -> None:
     leased = answer(world, "h1", chosen.verb)
     assert isinstance(leased, AllLeased)
 
-    world.crash("h1")
-    world.restart("h1")
-    world.run_for(25_000)
+    restart(world, "h1", run_ms=25_000)
 
     assert kept(world, "h2") == [("db/pg-0", str(leased.leases[0].address))]
 
@@ -210,7 +212,7 @@ def test_a_claim_is_refused_if_its_address_was_excluded_after_it_was_chosen() ->
 
     apply(world, KEEP | {"pool": {"pods": {"cidr": SUBNET, "exclude": [address]}}})
 
-    assert isinstance(answer(world, "h2", chosen.verb), NotReadyError)
+    refusal(world, "h2", chosen.verb, NotReadyError)
 
 
 def test_a_host_that_has_heard_nobody_since_its_start_serves_only_pods_that_are_not_kept() -> None:

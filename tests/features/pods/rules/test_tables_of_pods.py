@@ -6,8 +6,8 @@ import json
 from typing import Any
 
 import pytest
-from pod_worlds import KEEP, apply, keeping, start, warnings
-from support.worlds import answer
+from pod_worlds import KEEP, apply, keeping, start
+from support.verbs import answer, refusal, restart, warnings
 
 from ringipam.api.cluster import Apply, ShowPlan
 from ringipam.api.host import FindNamespacePools, NamespacePools
@@ -82,7 +82,7 @@ def test_the_tables_are_shown_as_they_were_applied_and_belong_to_the_version() -
     assert [one["name"] for one in changes] == ["keep/databases", "namespaces/a", "namespaces/b"]
     assert shown["plan"] == POOLS | KEEP | TEAMS
     assert apply(world, shown["plan"], "h2")["changes"] == []
-    assert isinstance(answer(world, "h2", Apply(read_plan(POOLS), based_on=before["version"])), RequestError)
+    refusal(world, "h2", Apply(read_plan(POOLS), based_on=before["version"]), RequestError)
     assert [one["after"] for one in apply(world, POOLS)["changes"]] == [None] * 3
 
 
@@ -104,11 +104,10 @@ def test_a_namespace_gets_no_default_from_a_host_that_may_lack_its_table() -> No
         assert answer(world, "h2", FindNamespacePools(namespace, 1_000)) == NamespacePools(pools)
 
     world.cut("h1", "h2")
-    world.crash("h2")
-    world.restart("h2")
+    restart(world, "h2")
 
     assert answer(world, "h2", FindNamespacePools("team-a", 1_000)) == NamespacePools(("a",))
-    assert isinstance(answer(world, "h2", FindNamespacePools("other", 1_000)), NotReadyError)
+    refusal(world, "h2", FindNamespacePools("other", 1_000), NotReadyError)
 
 
 def of_db(*pools: str) -> dict[str, Any]:

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 from msgspec import convert
-from support.worlds import answer, with_old_host, world_of
+from support.verbs import answer, refusal, restart, submit, until, warnings
+from support.worlds import leases_on, with_old_host, world_of
 
 from ringipam.api.cluster import AddRange, Apply
 from ringipam.api.host import LookAround
@@ -18,7 +19,15 @@ from ringipam.api.views import ShowStatus, ShowUsage, Why
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.gossip import CompareMembers, CompareRegister, Rumour
 from ringipam.core.wire.leases import StoreLasting
-from ringipam.errors import InUseError, NotFoundError, NotReadyError, OutOfRangeError, RequestError, RingIpamError
+from ringipam.errors import (
+    InUseError,
+    NoSpaceError,
+    NotFoundError,
+    NotReadyError,
+    OutOfRangeError,
+    RequestError,
+    RingIpamError,
+)
 from ringipam.features.retiring.requests import (
     DrainRange,
     MarkRange,
@@ -43,7 +52,7 @@ def perform(world: World, host: str, verb: Verb, before: Callable[[Verb], object
     async def ask(one: Verb) -> Any:
         before(one)
         request = world.ask(host, one)
-        assert world.run_until(lambda: not request.open, 20_000)
+        until(world, lambda: not request.open, 20_000)
         if isinstance(request.answer, RingIpamError):
             raise request.answer
         return convert(request.answer, RangeStateReport) if isinstance(one, MarkRange) else request.answer
@@ -66,18 +75,15 @@ def range_of(world: World, host: str, holder: str) -> Cidr:
 def two_ranges(world: World | None = None) -> World:
     """No lease lies in either range."""
     world = world or world_of(3, checked=False)
-    answer(world, "h1", Release("first"))
-    assert not isinstance(answer(world, "h2", AddRange(NEW, 10_000)), RingIpamError)
+    if "first" in leases_on(world, "h1"):
+        answer(world, "h1", Release("first"))
+    answer(world, "h2", AddRange(NEW, 10_000))
     world.run_for(3_000)
     return world
 
 
 def state(world: World, host: str) -> str:
     return perform(world, host, ShowStatus())["ranges"][0].get("state", "in use")
-
-
-def warnings(world: World, host: str) -> list[str]:
-    return perform(world, host, ShowStatus())["warnings"]
 
 
 def routed(world: World, host: str) -> list[str]:
@@ -131,7 +137,7 @@ def test_a_full_new_range_is_an_error_and_not_made_up_for_by_the_draining_one() 
     world = two_ranges()
     perform(world, "h1", DrainRange(OLD))
 
-    found = [answer(world, "h1", Allocate(f"c{number}", None, 5_000)) for number in range(255)]
+    found = [answer(world, "h1", Allocate(f"c{number}", None, 5_000), may_fail=NoSpaceError) for number in range(255)]
 
     assert [one.lease.block for one in found[:254]] == [NEW] * 254
     assert f"no free address in {NEW}:" in str(found[254])
@@ -145,7 +151,7 @@ def test_a_request_that_waits_gets_an_address_of_a_range_that_is_restored_meanwh
         range_of(world, "h1", f"c{number}")
     waiting = world.ask("h1", Allocate("waits", None, 10_000))
 
-    world.ask("h1", MarkRange(NEW, None))
+    submit(world, "h1", MarkRange(NEW, None))
     world.run_for(1_000)
 
     assert waiting.answer.lease.block == NEW
@@ -154,15 +160,13 @@ def test_a_request_that_waits_gets_an_address_of_a_range_that_is_restored_meanwh
 def test_a_subnet_of_launch_inside_the_range_is_ignored_with_a_warning() -> None:
     world = two_ranges()
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, subnet=PART)
-    world.crash("h2")
-    world.restart("h2")
-    world.run_for(4_000)
+    restart(world, "h2", run_ms=4_000)
     assert range_of(world, "h2", "before") == PART
 
     perform(world, "h1", DrainRange(OLD))
 
     assert (range_of(world, "h2", "after"), range_of(world, "h2", "before")) == (NEW, PART)
-    assert [text for text in warnings(world, "h2") if text.startswith(f"--subnet {PART} is ignored")]
+    assert [text for text in warnings(world, "h2").splitlines() if text.startswith(f"--subnet {PART} is ignored")]
 
 
 def test_usage_and_why_name_the_state_and_nobody_warns_that_the_range_is_full() -> None:
@@ -175,7 +179,7 @@ def test_usage_and_why_name_the_state_and_nobody_warns_that_the_range_is_full() 
 
     assert (old["state"], old["leased"], old["free"], "state" in new) == ("draining", 1, 0, False)
     assert perform(world, "h1", Why(parse_address("10.0.0.50")))["free"] == f"its range {OLD} is draining"
-    assert [warnings(world, host) for host in world.hosts] == [[]] * 3
+    assert [warnings(world, host) for host in world.hosts] == [""] * 3
 
 
 def test_the_last_range_for_ordinary_requests_and_a_part_of_a_range_are_refused() -> None:
@@ -210,7 +214,9 @@ def test_two_operators_who_disagree_get_one_state_and_a_warning_until_one_repeat
     world.heal()
     world.run_for(20_000)
     assert len({state(world, host) for host in world.hosts}) == 1
-    assert [text for text in warnings(world, "h2") if text.startswith("two operators have changed the range")]
+    assert [
+        text for text in warnings(world, "h2").splitlines() if text.startswith("two operators have changed the range")
+    ]
 
     perform(world, "h2", RestoreRange(OLD))
 
@@ -228,7 +234,7 @@ def test_a_cni_gateway_goes_once_it_is_alone_in_its_subnet_and_on_no_interface()
     perform(world, "h1", DrainRange(OLD))
 
     def is_left_with(*on_interfaces: int) -> bool:
-        world.ask("h2", LookAround(needs=dict.fromkeys(on_interfaces, OWN)))
+        submit(world, "h2", LookAround(needs=dict.fromkeys(on_interfaces, OWN)))
         world.run_for(3_000)
         return gateway.lease in world.hosts["h2"].peer.leases
 
@@ -280,7 +286,7 @@ def test_a_lease_between_the_first_list_and_the_confirmation_fails_the_command_a
     routed(world, "h3")
     world.run_for(3_000)
     assert routed(world, "h1") == [f"{late[0].address}/32"]
-    assert warnings(world, "h3") == [f"the retired range {OLD} has leases again: see `ringipam range list {OLD}`"]
+    assert warnings(world, "h3") == f"the retired range {OLD} has leases again: see `ringipam range list {OLD}`"
 
     answer(world, "h3", Release("late"))
     assert perform(world, "h1", RetireRange(OLD))["state"] == "retired"
@@ -338,13 +344,13 @@ def test_a_set_of_names_is_left_in_a_range_also_without_its_pool() -> None:
 
 def test_if_two_operators_drain_both_ipv4_ranges_a_request_is_refused_and_gets_no_ipv6_address() -> None:
     world = two_ranges()
-    assert not isinstance(answer(world, "h2", AddRange(parse_cidr("fd00::/120"), 10_000)), RingIpamError)
+    answer(world, "h2", AddRange(parse_cidr("fd00::/120"), 10_000))
     world.run_for(3_000)
     for host, whole in ("h1", OLD), ("h2", NEW):
-        world.ask(host, MarkRange(whole, "draining"))
+        submit(world, host, MarkRange(whole, "draining"))
     world.run_for(5_000)
 
-    assert "is draining" in answer(world, "h3", Allocate("web", None, 5_000)).message
+    refusal(world, "h3", Allocate("web", None, 5_000), OutOfRangeError, "is draining")
 
 
 def test_a_retired_range_gives_nothing_to_anybody_until_it_is_restored() -> None:

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import asdict, replace
-from support.holders import answer
 from support.solo import Solo, ip
+from support.verbs import answer, refusal
 
 from ringipam.api.cluster import Apply, Leave, Prime
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.events import LeaseEnded
 from ringipam.core.leases.repeated import merged
-from ringipam.errors import NotFoundError, RequestError
+from ringipam.errors import NoSpaceError, NotFoundError, RequestError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import CONFIRM_S, RETRY_MS
 from ringipam.model.address import Range, address_text, parse_address, parse_subnet
@@ -44,7 +44,9 @@ class Agent:
         self.history += [one.lease.id for one in self.solo.effects if isinstance(one, LeaseEnded)]
         self.on = {first for first, *_ in answer.places}
         for holder, pool, _ in answer.wanted:
-            self.solo.answer(Allocate(holder, None, 1_000, "spare", {STATE: RESERVED}, pool=pool))
+            self.solo.answer(
+                Allocate(holder, None, 1_000, "spare", {STATE: RESERVED}, pool=pool), may_fail=NoSpaceError
+            )
         return self.states
 
     @property
@@ -101,10 +103,8 @@ def test_only_a_spare_address_that_is_ready_can_be_used_by_hand() -> None:
     agent = Agent()
     address = agent.with_one(RESERVED)
 
-    with pytest.raises(RequestError, match="is reserved, and cannot become active at once"):
-        raise agent.solo.answer(UseSpare(address))  # type: ignore[misc]
-    with pytest.raises(NotFoundError, match="no spare address"):
-        raise agent.solo.answer(UseSpare(ip("10.0.0.200")))  # type: ignore[misc]
+    agent.solo.refusal(UseSpare(address), RequestError, "is reserved, and cannot become active at once")
+    agent.solo.refusal(UseSpare(ip("10.0.0.200")), NotFoundError, "no spare address")
 
 
 @pytest.mark.parametrize("state", [STANDBY, ACTIVE])
@@ -112,9 +112,8 @@ def test_nobody_else_releases_an_address_that_is_ready(state: str) -> None:
     agent = Agent()
     address = agent.with_one(state)
 
-    refusal = agent.solo.answer(Release("spare:public:1"))
+    agent.solo.refusal(Release("spare:public:1"), RequestError)
 
-    assert isinstance(refusal, RequestError)
     assert agent.states[address] == state
 
 
@@ -180,7 +179,7 @@ def test_an_excluded_address_can_be_marked_only_if_it_is_in_use_already(state: s
     old = agent.with_one(state)
     agent.solo.answer(Apply(Plan(pool={"public": replace(POOL, exclude=(address_text(old),))})))
 
-    assert isinstance(agent.solo.answer(UseSpare(old)), RequestError) == (state == STANDBY)
+    assert isinstance(agent.solo.answer_or_refusal(UseSpare(old)), RequestError) == (state == STANDBY)
 
 
 def test_no_use_begins_in_a_standby_block_with_an_excluded_address() -> None:
@@ -191,7 +190,7 @@ def test_no_use_begins_in_a_standby_block_with_an_excluded_address() -> None:
     ).lease.at
     solo.answer(Apply(Plan(pool={"public": replace(pool, exclude=(address_text(first + 4),))})))
 
-    assert "choose another block" in solo.answer(UseSpare(first + 6)).message
+    solo.refusal(UseSpare(first + 6), RequestError, "choose another block")
 
 
 def test_an_address_that_was_wanted_before_a_reload_is_looked_after() -> None:
@@ -211,7 +210,7 @@ def test_no_use_of_an_excluded_address_begins_in_an_active_block() -> None:
     solo.answer(UseSpare(first + 4))
     solo.answer(Apply(Plan(pool={"public": replace(pool, exclude=(f"{address_text(first + 4)}/31",))})))
 
-    assert [at for at in (4, 5, 6) if solo.answer(UseSpare(first + at)) is None] == [4, 6]
+    assert [at for at in (4, 5, 6) if solo.answer_or_refusal(UseSpare(first + at)) is None] == [4, 6]
 
 
 @pytest.mark.parametrize("state", [STANDBY, ACTIVE])
@@ -356,7 +355,7 @@ def test_a_block_is_used_by_hand_until_that_is_ended_for_each_of_its_addresses(o
         assert solo.answer(UseSpare(first + offset)) is None
     solo.answer(UseSpare(first + other, on=False))
     assert agent.keep()[first] == ACTIVE
-    assert f"but {address_text(first + one)} of its block" in str(solo.answer(UseSpare(first + other, on=False)))
+    solo.refusal(UseSpare(first + other, on=False), RequestError, f"but {address_text(first + one)} of its block")
 
     solo.answer(UseSpare(first + one, on=False))
     assert agent.keep()[first] == STANDBY
@@ -406,7 +405,7 @@ def test_whatever_happens_a_state_only_changes_to_a_neighbour(events: list[dict[
             agent.solo.restart()
         if event["by_hand"] is not None:
             for address in every:
-                agent.solo.answer(UseSpare(address, on=event["by_hand"]))
+                agent.solo.answer(UseSpare(address, on=event["by_hand"]), may_fail=RequestError)
                 before = _one_step(before, agent.states)
         agent.solo.wait(event["ms"])
         agent.keep(
@@ -452,7 +451,7 @@ def test_a_host_that_leaves_gives_a_used_address_away_only_once_it_is_off_the_in
     interfaces.used["h1"] = set()
     answer(world, "h1", UseSpare(address))
 
-    assert isinstance(answer(world, "h1", Leave(20_000, drop_leases=True)), dict)
+    answer(world, "h1", Leave(20_000, drop_leases=True))
 
     assert not interfaces.on["h1"]
 
@@ -470,7 +469,7 @@ def test_a_host_whose_clock_was_set_back_gives_up_its_addresses_to_leave() -> No
     world.run_for(10_000)
     assert interfaces.on["h1"]
 
-    assert isinstance(answer(world, "h1", Leave(20_000)), dict)
+    answer(world, "h1", Leave(20_000))
 
 
 def test_a_host_that_is_leaving_does_not_promise_to_keep_an_address() -> None:
@@ -485,7 +484,7 @@ def test_a_host_that_is_leaving_does_not_promise_to_keep_an_address() -> None:
     world.run_for(100)
 
     assert leaving.open
-    assert "is leaving" in str(answer(world, "h1", UseSpare(min(interfaces.on["h1"]))))
+    refusal(world, "h1", UseSpare(min(interfaces.on["h1"])), RequestError, "is leaving")
 
 
 def test_a_block_that_a_replica_has_too_keeps_the_marks_of_both() -> None:

@@ -7,21 +7,20 @@ from typing import Any
 
 import pytest
 from msgspec import structs
-from support.absences import lose_disk
 from support.disks import start_with
-from support.holders import answer, in_doubt, lease_for
+from support.holders import in_doubt, lease_for
 from support.late_replicas import lose
-from support.restarts import restart
+from support.verbs import answer, lose_disk, refusal, restart, submit
 from support.worlds import SOON_MS, copies_of, leases_on, world_of
 
 from ringipam.api.cluster import Apply, Rejoin, RemovePeers
-from ringipam.api.host import LookAround
+from ringipam.api.host import LookAround, UnverifiedError
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.core.durable import Stored
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.leases import CopyLeases
-from ringipam.errors import InUseError, NotReadyError
+from ringipam.errors import InUseError, NotReadyError, RequestError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import RECOVERY_MS
 from ringipam.model.config import parse_init
@@ -44,7 +43,8 @@ def test_a_spare_address_in_use_is_configured_again_after_a_lost_disk() -> None:
     )
     answer(world, "h2", UseSpare(second.at))
 
-    lose_disk(world, "h2")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=15_000)
     rounds: list[Any] = [answer(world, "h2", KeepSpares(frozenset({second.at}))) for _ in range(3)]
 
     assert second.at in [first for first, *_ in rounds[-1].places]
@@ -75,8 +75,8 @@ def test_a_marked_spare_address_comes_back_from_a_replica_that_answers_late(disk
     kept: Any = answer(world, "h2", KeepSpares(frozenset()))
 
     assert [first for first, *_ in kept.places] == [spare.at]
-    assert isinstance(answer(world, "h1", RemovePeers((former,), 30_000, off=True)), dict)
-    assert isinstance(answer(world, "h1", ClaimAddress("other", spare.at, 27, 5_000)), InUseError)
+    answer(world, "h1", RemovePeers((former,), 30_000, off=True))
+    refusal(world, "h1", ClaimAddress("other", spare.at, 27, 5_000), InUseError)
 
 
 def with_a_stale_replica(block: int, *, was_removed: bool = False) -> tuple[World, Lease, str, str, str]:
@@ -89,7 +89,7 @@ def with_a_stale_replica(block: int, *, was_removed: bool = False) -> tuple[Worl
         former = world.hosts["h2"].settings.peer
         world.crash("h2")
         lose(world, "empty", world.hosts["h2"].disk.read())
-        assert isinstance(answer(world, "h1", RemovePeers((former,), 15_000, off=True)), dict)
+        answer(world, "h1", RemovePeers((former,), 15_000, off=True))
         world.run_for(35_000)
     pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, block=block, test="10.0.0.1", release_after_s=1.0)
     answer(world, "h2", Apply(Plan(pool={"ready": pool})))
@@ -98,7 +98,7 @@ def with_a_stale_replica(block: int, *, was_removed: bool = False) -> tuple[Worl
         answer(world, "h2", UseSpare(spare.at))
     else:
         spare = lease_for(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", READY, pool="ready"))
-    restart(world, "h2")
+    restart(world, "h2", run_ms=3_000)
     world.run_for(1_000)  # until the replica has the mark
     [stale] = copies_of(world, "h2")
     world.crash(stale)
@@ -120,7 +120,7 @@ def give_up(world: World, spare: Lease) -> None:
 def test_the_advice_for_a_block_in_use_names_all_its_addresses() -> None:
     world, spare, *_ = with_a_stale_replica(30)
 
-    assert f"stop what uses addresses of {spare.block} on h2" in str(answer(world, "h2", Release(spare.id)))
+    refusal(world, "h2", Release(spare.id), RequestError, f"stop what uses addresses of {spare.block} on h2")
 
 
 def test_a_mark_comes_back_although_an_older_replica_had_its_lease_without_it() -> None:
@@ -211,7 +211,7 @@ def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back
         )
         for number in (1, 2)
     )
-    restart(world, "h2")
+    restart(world, "h2", run_ms=3_000)
     answer(world, "h2", KeepSpares(frozenset({first.at, surplus.at})))
     world.run_for(SOON_MS)
     for _ in range(world.copies):
@@ -221,7 +221,8 @@ def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back
     lease_for(world, "h2", ClaimAddress("container", surplus.at, 27, 5_000))
     world.crash("h2")
 
-    lose_disk(world, "h2")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=15_000)
     assert leases_on(world, "h2") == {first.id, surplus.id}
     kept: Any = answer(world, "h2", KeepSpares(frozenset({first.at})))
 
@@ -260,7 +261,7 @@ def test_a_spare_address_stays_marked_as_used_whichever_copy_of_its_lease_knows_
         assert answer(world, "h2", UseSpare(used.at)) is None
     world.network.mend_all()
     world.run_for(20_000)
-    assert isinstance(answer(world, "h1", RemovePeers((former,), 30_000, off=True)), dict)
+    answer(world, "h1", RemovePeers((former,), 30_000, off=True))
 
     configured = frozenset({first.at, used.at})
     for _ in range(5):
@@ -268,7 +269,7 @@ def test_a_spare_address_stays_marked_as_used_whichever_copy_of_its_lease_knows_
         configured = frozenset(address for address, *_ in kept.places)
         world.run_for(2_000)
 
-    assert isinstance(answer(world, "h1", ClaimAddress("other", used.at, 27, 5_000)), InUseError)
+    refusal(world, "h1", ClaimAddress("other", used.at, 27, 5_000), InUseError)
 
 
 def test_a_restored_address_that_was_on_its_interface_comes_back_after_a_flush_while_a_member_is_down() -> None:
@@ -280,7 +281,8 @@ def test_a_restored_address_that_was_on_its_interface_comes_back_after_a_flush_w
     answer(world, "h2", UseSpare(used.at))
     world.run_for(3_000)
     world.crash("h4")
-    lose_disk(world, "h2")
+    world.run_for(SOON_MS)
+    lose_disk(world, "h2", down_ms=3_000, run_ms=15_000)
     answer(world, "h2", KeepSpares(frozenset({used.at})))
 
     flushed: Any = answer(world, "h2", KeepSpares(frozenset()))
@@ -306,7 +308,7 @@ def test_a_conflict_shows_that_a_lease_from_a_stale_replica_has_an_address_that_
     world.run_for(20_000)
 
     assert in_doubt(world, "h2") == [str(web.address)]
-    assert "in doubt" in str(answer(world, "h2", Allocate("web", None, 5_000)))
+    refusal(world, "h2", Allocate("web", None, 5_000), NotReadyError, "in doubt")
     answer(world, "h2", Release("web"))
     assert leases_on(world, "h2") == {spare_id("ready", 1)}
 
@@ -317,13 +319,12 @@ def test_a_later_lease_at_the_address_of_a_spare_that_only_a_stale_replica_has_i
     pool = Pool("10.0.0.64/27", announce=("arp",), standby=1, test="10.0.0.1")
     answer(world, "h2", Apply(Plan(pool={"ready": pool})))
     spare = lease_for(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", READY, pool="ready"))
-    restart(world, "h2")
+    restart(world, "h2", run_ms=3_000)
     answer(world, "h2", KeepSpares(frozenset({spare.at}), used=frozenset({spare.at})))
     world.run_for(5_000)
     world.crash("h4")
-    for _ in range(10):
-        give_up(world, spare)
-    world.run_for(40_000)
+    give_up(world, spare)
+    world.run_for(150_000)
     lease_for(world, "h2", ClaimAddress("web", spare.at, 27, 5_000))
     world.run_for(5_000)
     for _ in range(2):
@@ -399,7 +400,7 @@ def test_an_address_without_a_lease_stays_until_a_recovery_has_had_its_time() ->
     world.lose_disk(world.hosts["h2"], parse_init("observer", world.hosts["h2"].settings.dial))
     world.restart("h2")
 
-    assert isinstance(answer(world, "h2", KeepSpares(frozenset({spare.at}))), NotReadyError)
+    refusal(world, "h2", KeepSpares(frozenset({spare.at})), NotReadyError)
     assert answer(world, "h2", KeepSpares(frozenset())).places == [], "a host without such addresses does not wait"
     world.run_for(RECOVERY_MS + 2_000)
     assert answer(world, "h2", KeepSpares(frozenset({spare.at}))).places == []
@@ -490,7 +491,7 @@ def test_a_directory_that_turns_up_gets_the_active_address_of_the_peer_in_betwee
     spare = lease_for(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: ACTIVE}))
 
     start_with(world, first)
-    world.ask("h2", LookAround(needs={spare.at: OWN}, spare=frozenset([spare.at])))
+    submit(world, "h2", LookAround(needs={spare.at: OWN}, spare=frozenset([spare.at])))
     world.run_for(20_000)
 
     assert leases_on(world, "h2") == {"web", spare.id}
@@ -517,8 +518,7 @@ def test_a_restored_address_of_a_service_outlives_an_orderly_reboot(loses_data_a
     if loses_data_again:
         start_with(world, None)
     else:
-        world.crash("h2")
-        world.restart("h2")
+        restart(world, "h2")
     world.run_for(20_000)
 
     places = answer(world, "h2", KeepSpares(used=frozenset())).places
@@ -533,7 +533,7 @@ def test_an_address_that_is_down_is_not_marked_while_the_host_waits_for_verify(s
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, verify=True)
     world.restart("h2")
 
-    assert "--on-restart verify" in str(answer(world, "h2", UseSpare(spare.at, on=True)))
+    refusal(world, "h2", UseSpare(spare.at, on=True), UnverifiedError, "--on-restart verify")
 
     answer(world, "h2", KeepSpares(frozenset([spare.at]), used=frozenset()))
     assert answer(world, "h2", UseSpare(spare.at, on=True)) is None
@@ -544,8 +544,7 @@ def test_a_restored_address_of_a_service_outlives_a_power_cut_and_a_late_carrier
     start_with(world, None)
     world.run_for(20_000)
     answer(world, "h2", KeepSpares(frozenset([spare.at]), used=frozenset([spare.at])))
-    world.crash("h2")
-    world.restart("h2")
+    restart(world, "h2")
 
     keep_while_down(world)
 
@@ -580,7 +579,7 @@ def test_after_a_reboot_an_old_disk_keeps_only_active_addresses_and_an_operator_
 
     if state == ACTIVE:
         answer(world, "h2", LookAround(needs={spare.at: OWN}, spare=frozenset([spare.at])))
-        assert "is active" in str(answer(world, "h2", Release(spare.id))), "it is up"
+        refusal(world, "h2", Release(spare.id), RequestError, "is active")  # it is up
         answer(world, "h2", LookAround())
         assert [one.state for one in answer(world, "h2", Release(spare.id)).leases] == [ACTIVE]
     assert spare.id not in leases_on(world, "h2")
@@ -592,7 +591,7 @@ def test_a_rejoin_right_after_the_fence_keeps_only_active_addresses_too(state: s
     world.run_for(5_000)
 
     assert (spare.id in str(answer(world, "h2", Rejoin(dry_run=True)))) == (state == ACTIVE)
-    assert isinstance(answer(world, "h2", Rejoin()), dict)
+    answer(world, "h2", Rejoin())
     world.run_for(5_000)
 
     assert (spare.id in leases_on(world, "h2")) == (state == ACTIVE)

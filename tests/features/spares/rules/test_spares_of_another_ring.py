@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from support.holders import answer, in_doubt, leased
+from support.holders import in_doubt, leased
 from support.two_rings import EXTRA, give_up, two_rings
+from support.verbs import answer, refusal
 
 from ringipam.api.cluster import AddRange
 from ringipam.api.leases import Allocate, ClaimAddress
@@ -15,7 +16,7 @@ from ringipam.model.lease import STANDBY, STATE, spare_id
 
 def test_status_says_that_it_stays_down_after_a_reboot_until_the_range_is_added() -> None:
     world, _ = two_rings()
-    assert isinstance(answer(world, "h4", AddRange(EXTRA, 10_000)), dict)
+    answer(world, "h4", AddRange(EXTRA, 10_000))
     spare = leased(answer(world, "h4", Allocate(spare_id("ready", 1), EXTRA, 10_000, "spare", {STATE: STANDBY})))
     answer(world, "h4", UseSpare(spare.at))
     give_up(world)
@@ -23,7 +24,7 @@ def test_status_says_that_it_stays_down_after_a_reboot_until_the_range_is_added(
     assert not answer(world, "h4", KeepSpares(frozenset())).places
     assert f"{spare.address} is not configured, as it lies outside" in str(answer(world, "h4", ShowStatus()))
 
-    assert isinstance(answer(world, "h1", AddRange(EXTRA, 10_000)), dict)
+    answer(world, "h1", AddRange(EXTRA, 10_000))
     world.run_for(10_000)
     assert [first for first, *_ in answer(world, "h4", KeepSpares(frozenset())).places] == [spare.at]
     assert "is not configured" not in str(answer(world, "h4", ShowStatus()))
@@ -36,4 +37,4 @@ def test_nobody_begins_to_use_a_standby_address_that_a_holder_of_the_other_ring_
     give_up(world)
     assert str(spare.address) in in_doubt(world, "h2")
 
-    assert isinstance(answer(world, "h2", UseSpare(spare.at)), InUseError)
+    refusal(world, "h2", UseSpare(spare.at), InUseError)

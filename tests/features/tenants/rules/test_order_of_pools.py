@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 import trio
-from support.worlds import answer, world_of
+from support.verbs import answer, answer_or_refusal
+from support.worlds import world_of
 from token_worlds import apply, caller, plan, storing
 
 from ringipam.api.cluster import AddRange
@@ -43,7 +44,7 @@ class Acme:
 
         class Node:
             async def ask(self, verb):
-                if isinstance(found := answer(world, host, verb), RingIpamError):
+                if isinstance(found := answer_or_refusal(world, host, verb), RingIpamError):
                     raise found
                 return found
 

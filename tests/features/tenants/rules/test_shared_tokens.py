@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from support.worlds import answer, with_old_host, world_of
+from support.verbs import answer, refusal, submit, until
+from support.worlds import with_old_host, world_of
 from token_worlds import POOLS, WAITS, accepts, apply, caller, id_of, plan, storing
 
 from ringipam.api.cluster import Leave
 from ringipam.api.leases import Allocate
-from ringipam.errors import NotFoundError, NotReadyError, RequestError, RingIpamError
+from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.tenants.requests import RevokeToken, ShowTokens
 from ringipam.model.address import parse_cidr
 
@@ -18,12 +19,12 @@ HOSTS = "h1", "h2", "h3"
 def test_a_token_works_on_other_hosts_within_2_s_and_stops_within_2_s():
     world = world_of(3)
 
-    world.ask("h1", storing())
-    assert world.run_until(lambda: all(accepts(world, host) for host in HOSTS), 2_000)
+    submit(world, "h1", storing())
+    until(world, lambda: all(accepts(world, host) for host in HOSTS), 2_000)
     assert caller(world, "h2", secret=bytes(32)) is None
 
     request = world.ask("h2", RevokeToken(id_of(1)))
-    assert world.run_until(lambda: not request.open, 2_000)
+    until(world, lambda: not request.open, 2_000)
     assert request.answer == {"id": id_of(1)}
     assert [caller(world, host) for host in HOSTS] == [None] * 3
     assert answer(world, "h3", ShowTokens()) == {"tokens": []}
@@ -36,14 +37,13 @@ def test_a_revocation_in_a_partition_names_the_silent_host_and_counts_there_afte
     world.cut("h1", "h3")
     world.cut("h2", "h3")
 
-    refusal = answer(world, "h1", RevokeToken(id_of(1)))
+    error = refusal(world, "h1", RevokeToken(id_of(1)), NotReadyError)
 
-    assert isinstance(refusal, NotReadyError)
-    assert refusal.details == {"hosts": ["h3"]}
-    assert "is revoked, but may still work on some hosts: no answer from h3" in refusal.message
+    assert error.details == {"hosts": ["h3"]}
+    assert "is revoked, but may still work on some hosts: no answer from h3" in error.message
     assert [accepts(world, host) for host in HOSTS] == [False, False, True]
     world.heal()
-    assert world.run_until(lambda: caller(world, "h3") is None, 60_000, 500)
+    until(world, lambda: caller(world, "h3") is None, 60_000, 500)
     world.run_for(10_000)
     assert answer(world, "h1", RevokeToken(id_of(1))) == {"id": id_of(1)}
 
@@ -53,11 +53,11 @@ def test_a_host_that_was_off_never_accepts_a_token_that_was_revoked_meanwhile(re
     """With so many tokens, the comparison has several pieces."""
     world, revoked = world_of(3, checked=False), range(0, 300, 15)
     for number in range(300):
-        world.ask("h1", storing(number))
+        submit(world, "h1", storing(number))
     world.run_for(3_000)
     world.crash("h3")
     for number in revoked:
-        world.ask("h1", RevokeToken(id_of(number)))
+        submit(world, "h1", RevokeToken(id_of(number)), may_fail=NotReadyError)
     world.run_for(20_000)
     for host in restarted[:-1]:
         world.crash(host)
@@ -65,7 +65,7 @@ def test_a_host_that_was_off_never_accepts_a_token_that_was_revoked_meanwhile(re
         world.restart(host)
 
     assert caller(world, "h3") == WAITS
-    assert world.run_until(lambda: caller(world, "h3") != WAITS, 20_000)
+    until(world, lambda: caller(world, "h3") != WAITS, 20_000)
     assert [number for number in range(300) if not accepts(world, "h3", number)] == list(revoked)
 
 
@@ -80,7 +80,7 @@ def test_a_host_that_starts_without_its_members_accepts_no_token_but_a_lone_host
         one.run_for(10_000)
 
     assert caller(world, "h1") == WAITS
-    assert isinstance(answer(world, "h1", RevokeToken(id_of(2))), NotReadyError)
+    refusal(world, "h1", RevokeToken(id_of(2)), NotReadyError)
     assert accepts(lone, "h1")
 
 
@@ -89,10 +89,10 @@ def test_a_host_that_has_left_accepts_no_token():
     answer(world, "h1", storing())
     world.run_for(2_000)
 
-    assert not isinstance(answer(world, "h3", Leave(timeout_ms=15_000)), RingIpamError)
+    answer(world, "h3", Leave(timeout_ms=15_000))
 
     assert caller(world, "h3") == WAITS
-    assert isinstance(answer(world, "h3", storing(2)), RingIpamError)
+    refusal(world, "h3", storing(2), FencedError)
 
 
 def test_a_token_expires():
@@ -120,8 +120,11 @@ def test_unknown_tokens_and_tenants_are_named():
     world = world_of(1)
     apply(world, plan(acme=["a"]))
 
-    assert isinstance(answer(world, "h1", RevokeToken(id_of(1))), NotFoundError)
-    assert answer(world, "h1", storing(tenant="acne")).message == "there is no tenant 'acne': did you mean `acme`?"
+    refusal(world, "h1", RevokeToken(id_of(1)), NotFoundError)
+    assert (
+        refusal(world, "h1", storing(tenant="acne"), NotFoundError).message
+        == "there is no tenant 'acne': did you mean `acme`?"
+    )
 
 
 def test_the_number_of_tokens_is_limited(monkeypatch):
@@ -131,11 +134,11 @@ def test_the_number_of_tokens_is_limited(monkeypatch):
     answer(world, "h1", storing(1))
     answer(world, "h1", storing(2))
 
-    assert "there are 2 tokens, which is the limit" in answer(world, "h1", storing(3)).message
+    refusal(world, "h1", storing(3), RequestError, "there are 2 tokens, which is the limit")
     answer(world, "h1", RevokeToken(id_of(1)))
     assert answer(world, "h1", storing(3))["id"] == id_of(3)
     answer(world, "h1", RevokeToken(id_of(2)))
-    assert "has made 3 tokens, which is the limit" in answer(world, "h1", storing(4)).message
+    refusal(world, "h1", storing(4), RequestError, "has made 3 tokens, which is the limit")
 
 
 def test_a_host_of_release_0_3_keeps_its_links_and_honours_the_pools_and_tokens_count_for_it(monkeypatch):
@@ -155,9 +158,8 @@ def test_a_host_of_release_0_3_keeps_its_links_and_honours_the_pools_and_tokens_
 
     # h1 has no link with h3. The limit is reached only if the revoked token counts too.
     monkeypatch.setattr("ringipam.core.older.NAMES_MAX", world.hosts["h1"].peer.shared.counted + 2)
-    refusal = answer(world, "h1", storing(3))
-    assert isinstance(refusal, RequestError)
-    assert refusal.message.endswith("release 0.3 would drop shared documents: upgrade h3")
+    error = refusal(world, "h1", storing(3), RequestError)
+    assert error.message.endswith("release 0.3 would drop shared documents: upgrade h3")
 
     world.crash("h3")
     world.hosts["h3"].core = None

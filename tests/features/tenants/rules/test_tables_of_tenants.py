@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from support.worlds import answer, world_of
-from token_worlds import POOLS, apply, caller, plan, storing, warnings
+from support.verbs import answer, refusal, warnings
+from support.worlds import world_of
+from token_worlds import POOLS, apply, caller, plan, storing
 
-from ringipam.api.cluster import ShowPlan
+from ringipam.api.cluster import Apply, ShowPlan
 from ringipam.errors import RequestError
 from ringipam.model.plan import read_plan
 
@@ -38,10 +39,9 @@ def test_a_wrong_table_is_refused(content, text):
 def test_apply_refuses_a_pool_that_others_use_too(content, text):
     world = world_of(1)
 
-    refusal = apply(world, content)
+    error = refusal(world, "h1", Apply(read_plan(content)), RequestError, text)
 
-    assert text in refusal.message
-    assert refusal.details == {"keys": ["tenant", "acme"]}
+    assert error.details == {"keys": ["tenant", "acme"]}
     assert answer(world, "h1", ShowPlan())["plan"] == {}
 
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Any
 
-from support.worlds import answer
+from support.verbs import answer
 
 from ringipam.api.cluster import Apply
-from ringipam.api.views import ShowStatus
 from ringipam.features.tenants.directory import Directory
 from ringipam.features.tenants.requests import AddToken, StoreToken
 from ringipam.features.tenants.tokens import digest
@@ -46,8 +45,3 @@ def caller(world: World, host: str, number: int = 1, secret: bytes = SECRET) -> 
 
 def accepts(world: World, host: str, number: int = 1) -> bool:
     return caller(world, host, number) not in (None, WAITS)
-
-
-def warnings(world: World, host: str) -> str:
-    found: Any = answer(world, host, ShowStatus())
-    return "\n".join(found["warnings"])

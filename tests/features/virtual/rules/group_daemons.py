@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from support.verbs import submit
+
 from ringipam.api.leases import ClaimAddress
+from ringipam.errors import RingIpamError
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
 from sim.features.virtual.daemon import Kernels
 from sim.world.cluster import Request, World
@@ -28,6 +31,7 @@ class Daemons(Kernels):
             self.world.loop.after(1, self._lease, request.host, request.answer)
 
     def _lease(self, host: str, answer: Any) -> None:
-        if isinstance(answer, GroupsToKeep):
+        if isinstance(answer, GroupsToKeep) and self.world.hosts[host].up:
             for holder, address, prefix_len in answer.unleased:
-                self.world.ask(host, ClaimAddress(holder, address, prefix_len, 10_000))
+                claim = ClaimAddress(holder, address, prefix_len, 10_000)
+                submit(self.world, host, claim, may_fail=RingIpamError)  # a daemon tries again

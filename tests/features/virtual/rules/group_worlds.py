@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Literal
 
 from group_daemons import Daemons
-from support.holders import answer
 from support.solo import ip
+from support.verbs import answer
 
 from ringipam.api.leases import Allocate, Leased
 from sim.world.cluster import World

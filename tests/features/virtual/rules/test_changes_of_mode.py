@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 from group_daemons import Daemons
 from group_worlds import WEB, ring_with_daemons
-from support.holders import answer, apply, leased
+from support.holders import apply, leased
+from support.verbs import answer, answer_or_refusal, refusal
 
 from ringipam.api.cluster import Apply, Leave
 from ringipam.api.leases import Allocate
+from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.model.lease import STATE, spare_id
 from ringipam.model.plan import Group, Plan
@@ -27,7 +29,7 @@ def available_on_h1() -> tuple[World, Daemons]:
 
 def begin_to_leave(world: World, host: str) -> None:
     leased(answer(world, host, Allocate(spare_id("ready", 1), None, 5_000, "spare", {STATE: "active"})))
-    assert "waiting for spare addresses" in str(answer(world, host, Leave(timeout_ms=5_000, drop_leases=True)))
+    refusal(world, host, Leave(timeout_ms=5_000, drop_leases=True), RequestTimeoutError, "waiting for spare addresses")
 
 
 def test_a_member_that_is_leaving_confirms_the_change() -> None:
@@ -45,7 +47,7 @@ def test_a_change_of_mode_is_refused_while_the_owner_of_the_address_is_leaving(n
     world, _ = available_on_h1()
     begin_to_leave(world, "h1")
 
-    assert "h1 owns 10.0.0.20 and is leaving" in str(answer(world, "h2", Apply(Plan(group={name: BY_MAJORITY}))))
+    refusal(world, "h2", Apply(Plan(group={name: BY_MAJORITY})), NotReadyError, "h1 owns 10.0.0.20 and is leaving")
 
 
 def test_the_holder_hands_the_group_over_only_once_all_have_confirmed() -> None:
@@ -71,7 +73,9 @@ def test_a_change_to_available_beside_an_absent_host_is_refused_if_the_group_wou
     world.crash("h4")
     world.run_for(30_000)
 
-    found = answer(world, "h1", Apply(Plan(group={"web": Group(("10.0.0.20/24",), prefer="h2", mode="available")})))
+    found = answer_or_refusal(
+        world, "h1", Apply(Plan(group={"web": Group(("10.0.0.20/24",), prefer="h2", mode="available")}))
+    )
     world.run_for(15_000)
 
     assert ("under a former name" in str(found)) == (first == "former")

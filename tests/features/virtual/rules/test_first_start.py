@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 from group_daemons import Daemons
-from support.holders import answer, apply, cut_off, leased
+from support.holders import apply, leased
 from support.solo import ip
+from support.verbs import answer, cut_off, warnings
 from support.worlds import world_of
 
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Release
-from ringipam.api.views import ShowStatus
 from ringipam.core.wire.gossip import Members, Rumour
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.lease import TICKET
@@ -37,7 +37,7 @@ def test_a_group_stays_down_while_a_container_on_another_host_has_its_address(pr
     world.restart("h2")
 
     assert not any(host.peer.state.holders.configured for host in world.hosts.values())
-    assert "c on h2 has it" in str(answer(world, preferred, ShowStatus())["warnings"])
+    assert "c on h2 has it" in warnings(world, preferred)
     answer(world, "h2", Release("c"))
     world.run_for(15_000)
     assert world.hosts[preferred].peer.state.holders.configured == {ADDRESS}

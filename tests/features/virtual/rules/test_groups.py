@@ -9,6 +9,7 @@ import pytest
 from group_voters import GROUP, voter, voters
 from support.peers import B, C
 from support.solo import ME, Solo, ip
+from support.verbs import cut_off, submit
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.core.members.shared import SEARCHED
@@ -348,10 +349,10 @@ def test_v5_a_host_without_a_majority_lets_others_try() -> None:
 def world_with_group(hosts: int, prefer: str) -> tuple[World, Kernels]:
     world = World(1, hosts, "10.0.0.0/24", f"consensus={hosts}", checked=False, copies=2)
     kernels = Kernels(world)
-    world.ask("h1", Prime(10_000))
+    submit(world, "h1", Prime(10_000))
     world.run_for(10_000)
     group = Group(("192.0.2.1/32",), prefer=prefer, mode="majority")
-    world.ask("h1", Apply(Plan(group={"web": group})))
+    submit(world, "h1", Apply(Plan(group={"web": group})))
     world.run_for(15_000)
     assert kernels.up(WEB) == [prefer]
     return world, kernels
@@ -363,7 +364,7 @@ def test_v4_the_hosts_that_stay_decide_after_most_voters_have_left(hosts: int, l
     world, kernels = world_with_group(hosts, last)
 
     for host in leaving:
-        world.ask(host, Leave(timeout_ms=30_000))
+        submit(world, host, Leave(timeout_ms=30_000))
         world.run_for(2_000)
     world.run_for(20_000)
 
@@ -378,7 +379,7 @@ def test_v4_the_hosts_that_stay_decide_after_all_voters_were_removed() -> None:
         host.crash()
     world.run_for(20_000)
 
-    world.ask("h4", RemovePeers(peers, 10_000, off=True))
+    submit(world, "h4", RemovePeers(peers, 10_000, off=True))
     world.run_for(20_000)
 
     assert kernels.up(WEB) == ["h4"]
@@ -399,23 +400,15 @@ def test_an_address_stays_up_while_the_daemon_restarts() -> None:
 # ── mode available ────────────────────────────────────────────────────────────
 
 
-def cut_off(world: World, host: str, for_ms: int) -> None:
-    for other in world.hosts:
-        if other != host:
-            world.cut(host, other)
-    world.run_for(for_ms)
-    world.network.mend_all()
-
-
 @pytest.mark.parametrize("hosts", [3, 4])
 def test_after_a_partition_one_host_keeps_the_group_even_if_neither_should_have_it(hosts: int) -> None:
     world = World(1, hosts, "10.0.0.0/24", f"consensus={hosts}", checked=False)
     kernels = Kernels(world)
     kernels.shared.add(WEB)
-    world.ask("h1", Prime(10_000))
+    submit(world, "h1", Prime(10_000))
     world.run_for(10_000)
     group = Group(("192.0.2.1/32",), prefer="h1", mode="available", failback=False)
-    world.ask("h1", Apply(Plan(group={"web": group})))
+    submit(world, "h1", Apply(Plan(group={"web": group})))
     world.run_for(15_000)
     world.crash("h1")
     world.run_for(10_000)
@@ -424,7 +417,8 @@ def test_after_a_partition_one_host_keeps_the_group_even_if_neither_should_have_
     [holder] = kernels.up(WEB)
     other = next(name for name in world.hosts if name not in ("h1", holder))
 
-    cut_off(world, other, 10_000)
+    cut_off(world, other, run_ms=10_000)
+    world.network.mend_all()
     world.run_for(20_000)
 
     assert len(kernels.up(WEB)) == 1
@@ -437,12 +431,13 @@ def test_after_a_partition_one_of_two_hosts_with_the_same_name_keeps_the_group()
         host.start()
     kernels = Kernels(world)
     kernels.shared.add(WEB)
-    world.ask("h1", Prime(10_000))
+    submit(world, "h1", Prime(10_000))
     world.run_for(10_000)
-    world.ask("h1", Apply(Plan(group={"web": Group(("192.0.2.1/32",), mode="available")})))
+    submit(world, "h1", Apply(Plan(group={"web": Group(("192.0.2.1/32",), mode="available")})))
     world.run_for(15_000)
 
-    cut_off(world, "h2", 12_000)
+    cut_off(world, "h2", run_ms=12_000)
+    world.network.mend_all()
     world.run_for(20_000)
 
     assert len(kernels.up(WEB)) == 1

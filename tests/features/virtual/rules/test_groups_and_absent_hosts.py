@@ -10,7 +10,8 @@ from group_daemons import Daemons
 from group_worlds import WEB, Mode, ring_with_daemons
 from msgspec.structs import replace as changed
 from support.absences import remove
-from support.holders import answer, apply, cut_off, lease_for
+from support.holders import apply, lease_for
+from support.verbs import answer, cut_off, refusal, restart
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, ClaimAddress
@@ -18,7 +19,7 @@ from ringipam.api.views import ShowStatus
 from ringipam.core.wire.gossip import Members
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import SpaceRequest
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, NotReadyError
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.features.virtual.voters import FirstVoters
 from ringipam.model.plan import Group, Plan
@@ -34,7 +35,8 @@ def test_a_group_stays_up_if_it_is_changed_while_the_owner_of_its_address_is_dow
     world.run_for(20_000)
     assert daemons.up(WEB)
 
-    answer(world, "h2", Apply(Plan(group={name: Group(("10.0.0.20/24",), prefer="h1", mode=mode)})))
+    change = Apply(Plan(group={name: Group(("10.0.0.20/24",), prefer="h1", mode=mode)}))
+    refusal(world, "h2", change, NotReadyError, "h1 owns 10.0.0.20 and cannot be reached")
     world.run_for(180_000)
 
     assert daemons.up(WEB)
@@ -70,8 +72,7 @@ def test_with_verify_a_host_that_hears_nobody_does_not_renew_the_address_of_its_
     cut_off(world, "h3")
     host.settings = replace(host.settings, verify=True)
 
-    world.crash("h3")
-    world.restart("h3")
+    restart(world, "h3")
     assert daemons.up(WEB) == ["h3"]
     world.run_for(5_000)
 
@@ -112,7 +113,7 @@ def test_a_deleted_group_keeps_its_address_for_a_newcomer_of_which_gossip_has_no
     world.run_for(14_000)
 
     assert daemons.up(WEB) == ["h5"]
-    assert isinstance(answer(world, "h1", ClaimAddress("c1", WEB, 24, 5_000, is_new=True)), InUseError)
+    refusal(world, "h1", ClaimAddress("c1", WEB, 24, 5_000, is_new=True), InUseError)
 
 
 def test_a_ring_of_the_first_release_says_that_it_has_no_voters(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -170,9 +171,7 @@ def test_no_group_is_handed_over_to_a_host_that_waits_for_verify(mode: str, pref
     world.run_for(30_000)
     world.crash("h1")
     for name in "h2", "h3":
-        world.crash(name)
-        world.restart(name)
-        world.run_for(30_000)
+        restart(world, name, run_ms=30_000)
 
     newcomer.start()
 
@@ -195,7 +194,7 @@ def test_two_groups_that_get_one_address_on_two_sides_keep_the_leases_of_their_o
     world.run_for(120_000)
 
     assert "the group web is up on no host" in str(answer(world, "h2", ShowStatus()))
-    assert "group:web" in str(answer(world, "h2", ClaimAddress("other", WEB, 24, 5_000)))
+    refusal(world, "h2", ClaimAddress("other", WEB, 24, 5_000), InUseError, "group:web")
 
 
 @pytest.mark.parametrize("other", [{"web": Group(("10.0.0.21/24",))}, {}], ids=["changed", "deleted too"])

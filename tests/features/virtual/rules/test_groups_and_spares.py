@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import pytest
 from group_daemons import Daemons
-from support.holders import answer, apply, in_doubt
+from support.holders import apply, in_doubt
 from support.two_rings import give_up, two_rings
+from support.verbs import answer, refusal
 
 from ringipam.api.cluster import Apply, Leave, Resolve
 from ringipam.api.leases import Release
 from ringipam.api.views import ShowConflicts
 from ringipam.core.holders.kinds.virtual import UNUSED_MS
+from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.spares.requests import UseSpare
 from ringipam.features.virtual.leases import CHECK_MS
 from ringipam.model.address import address_text
@@ -36,7 +38,7 @@ def in_conflict():
     world.run_for(5_000)
     [address] = spares.on["h4"]
     answer(world, "h4", UseSpare(address, True))
-    assert "`ringipam use ADDRESS --off`" in str(answer(world, "h4", Leave(5_000)))
+    refusal(world, "h4", Leave(5_000), RequestError, "`ringipam use ADDRESS --off`")
     apply(world, "h1", web=Group((f"{address_text(address)}/27",), prefer="h1"))
     world.run_for(10_000)
     give_up(world)
@@ -47,8 +49,8 @@ def in_conflict():
 def resolve_everywhere(world, address):
     world.run_for(UNUSED_MS + 2 * CHECK_MS)
     for host in ("h4", *world.hosts):
-        answer(world, host, Resolve(address, address + 1, take=True))
-        answer(world, host, Resolve(address, address + 1))
+        answer(world, host, Resolve(address, address + 1, take=True), may_fail=NotFoundError)
+        answer(world, host, Resolve(address, address + 1), may_fail=NotFoundError)
     world.run_for(30_000)
     assert not any(address_text(address) in in_doubt(world, host) for host in world.hosts)
 
@@ -56,11 +58,11 @@ def resolve_everywhere(world, address):
 def test_the_commands_say_how_to_end_both_leases():
     world, _, _, address = in_conflict()
 
-    assert "first do what `ringipam conflicts` says" in str(answer(world, "h4", Resolve(address, address + 1)))
+    refusal(world, "h4", Resolve(address, address + 1), RequestError, "first do what `ringipam conflicts` says")
     said = str(answer(world, "h4", ShowConflicts()))
     assert f"take {address_text(address)} out of the group web" in said
     assert "`ringipam use ADDRESS --off`" in said
-    assert "`ringipam use ADDRESS --off`" in str(answer(world, "h4", Release("spare:public:1")))
+    refusal(world, "h4", Release("spare:public:1"), RequestError, "`ringipam use ADDRESS --off`")
 
 
 def test_the_group_keeps_the_address_once_the_spare_one_is_unused():

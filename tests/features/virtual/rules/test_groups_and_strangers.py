@@ -28,7 +28,7 @@ def is_up(network: Network) -> bool:
         if answer.up:
             return True
         for holder, at, length in answer.unleased:
-            network.answer(ClaimAddress(holder, at, length, 5_000))
+            network.answer(ClaimAddress(holder, at, length, 5_000), may_fail=InUseError)
         network.solo.wait(500)
         network.look()
     return False
@@ -73,7 +73,7 @@ def test_a_group_that_is_added_again_does_not_come_up_over_a_printer(later_ms: i
     network.unleased.add(ip("192.0.2.50"))
     network.look()
 
-    assert isinstance(network.answer(Apply(plan)), InUseError)
+    network.refusal(Apply(plan), InUseError)
 
 
 def test_an_address_that_its_group_had_some_time_ago_is_searched_like_any_other() -> None:
@@ -87,7 +87,7 @@ def test_an_address_that_its_group_had_some_time_ago_is_searched_like_any_other(
     network.unleased.add(ip("192.0.2.51"))
     network.look()
 
-    assert isinstance(network.answer(Apply(both)), InUseError)
+    network.refusal(Apply(both), InUseError)
 
 
 def test_the_answer_of_a_host_of_an_earlier_release_does_not_count_once_it_has_given_the_group_up() -> None:

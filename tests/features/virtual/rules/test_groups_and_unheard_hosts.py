@@ -8,8 +8,9 @@ import pytest
 from group_daemons import Daemons
 from group_partitions import part
 from group_worlds import WEB, ring_with_daemons
-from support.holders import allocate_all, answer, apply
+from support.holders import allocate_all, apply
 from support.solo import ip
+from support.verbs import answer, refusal, submit
 
 from ringipam.api.cluster import AddRange, Apply, Leave, Prime, RemovePeers
 from ringipam.api.host import LookAround
@@ -17,6 +18,7 @@ from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.api.views import ShowStatus
 from ringipam.core import keys
 from ringipam.core.unleased.address_reports import OWN
+from ringipam.errors import RequestTimeoutError
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
@@ -35,14 +37,14 @@ def test_an_address_that_is_up_in_a_new_range_is_not_granted_before_it_is_leased
     answer(world, "h1", Prime(10_000))
     apply(world, "h1", **groups)
     world.run_for(25_000)
-    assert isinstance(answer(world, "h1", AddRange(parse_cidr("10.1.0.0/28"), 10_000)), dict)
-    assert isinstance(answer(world, "h1", Apply(Plan(pools, groups))), dict)
+    answer(world, "h1", AddRange(parse_cidr("10.1.0.0/28"), 10_000))
+    answer(world, "h1", Apply(Plan(pools, groups)))
     world.run_for(10_000)
 
     daemons.keep_ms = 5_000  # they are slow to take the address down
     world.run_for(600)
     answer(world, "h1", Apply(Plan(pools)))
-    claimed = answer(world, "h1", ClaimAddress("c", address, 28, 500))
+    claimed = refusal(world, "h1", ClaimAddress("c", address, 28, 500), RequestTimeoutError)
 
     assert daemons.up(address) == ["h3"]
     assert not isinstance(claimed, Leased)
@@ -57,7 +59,7 @@ def ring_that_h3_has_left() -> tuple[World, Daemons]:
     answer(world, "h1", Prime(10_000))
     apply(world, "h1", web=Group(("10.0.0.20/27",), prefer="h4", mode="available"))
     world.run_for(15_000)
-    assert isinstance(answer(world, "h3", Leave(10_000)), dict)
+    answer(world, "h3", Leave(10_000))
     world.run_for(2_000)
     return world, daemons
 
@@ -149,7 +151,7 @@ def remove_most_voters(world: World) -> None:
     for host in dead:
         world.crash(host)
     world.run_for(15_000)
-    assert isinstance(answer(world, "h1", RemovePeers(dead, 20_000, off=True)), dict)
+    answer(world, "h1", RemovePeers(dead, 20_000, off=True))
 
 
 def test_a_repaired_majority_outlives_a_restart_while_another_member_is_down() -> None:
@@ -286,7 +288,7 @@ def test_status_names_a_host_that_has_the_address_of_a_group_by_itself_unless_th
     assert daemons.up(OUTSIDE) == ["h1"]
 
     for host in ("h1", "h2"):
-        world.ask(host, LookAround((), (), {OUTSIDE: OWN}, {}))
+        submit(world, host, LookAround((), (), {OUTSIDE: OWN}, {}))
     world.run_for(12_000)
 
     for host in world.hosts:

@@ -6,11 +6,13 @@ from dataclasses import replace
 
 from group_daemons import Daemons
 from group_partitions import part
-from support.holders import answer, apply, leased
+from support.holders import apply, leased
 from support.solo import ip
+from support.verbs import answer, refusal, until
 
 from ringipam.api.cluster import AddRange, Apply, Leave, Prime
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
+from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
 from sim.world.cluster import World
@@ -38,8 +40,8 @@ def ring_with_tags(*tags: str) -> tuple[World, Daemons]:
 
 def up_on_h3_without_a_lease() -> tuple[World, Daemons]:
     world, daemons = ring_with_tags("edge", "other", "lb")
-    assert isinstance(answer(world, "h3", AddRange(RANGE, 10_000)), dict)
-    assert isinstance(answer(world, "h3", Apply(Plan(POOLS, GROUPS))), dict)
+    answer(world, "h3", AddRange(RANGE, 10_000))
+    answer(world, "h3", Apply(Plan(POOLS, GROUPS)))
     world.run_for(10_000)
     assert daemons.up(ADDRESS) == ["h3"]
     return world, daemons
@@ -67,7 +69,10 @@ def test_an_allocation_waits_until_the_address_of_a_deleted_group_is_down() -> N
     answer(world, "h1", Apply(Plan(POOLS)))
     world.run_for(500)
 
-    found = [answer(world, "h1", Allocate(f"c{number}", parse_cidr("10.1.0.4/30"), 500)) for number in range(2)]
+    found = [
+        answer(world, "h1", Allocate(f"c{number}", parse_cidr("10.1.0.4/30"), 500), may_fail=NoSpaceError)
+        for number in range(2)
+    ]
 
     assert daemons.up(ADDRESS) == ["h3"]
     assert [str(one.lease.address) for one in found if isinstance(one, Leased)] == ["10.1.0.6"]
@@ -86,7 +91,7 @@ def test_a_host_that_leaves_takes_it_down_before_an_heir_gets_it() -> None:
     world, daemons = up_on_h3_without_a_lease()
     slow_down(world, daemons)
 
-    assert isinstance(answer(world, "h3", Leave(10_000)), dict)
+    answer(world, "h3", Leave(10_000))
 
     assert daemons.up(ADDRESS) == []
 
@@ -99,14 +104,13 @@ def test_of_two_hosts_that_had_it_up_in_a_partition_the_one_that_keeps_it_become
     assert daemons.up(ADDRESS) == ["h2", "h3"]
     adding = world.ask("h1", AddRange(RANGE, 30_000))
     world.network.mend_all()
-    world.run_until(lambda: not adding.open, 30_000)
-    assert isinstance(answer(world, "h1", Apply(Plan(POOLS, GROUPS))), dict)
+    until(world, lambda: not adding.open, 30_000)
+    answer(world, "h1", Apply(Plan(POOLS, GROUPS)))
     world.run_for(3_000)
     (holder,) = daemons.up(ADDRESS)
 
     part(world, holder)
     answer(world, "h1", Apply(Plan(POOLS)))
-    claimed = answer(world, "h1", ClaimAddress("c", ADDRESS, 28, 5_000))
+    refusal(world, "h1", ClaimAddress("c", ADDRESS, 28, 5_000), RequestTimeoutError)
 
     assert daemons.up(ADDRESS) == [holder]
-    assert not isinstance(claimed, Leased)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from group_daemons import Daemons
-from support.holders import answer
 from support.two_rings import give_up, two_rings, user_outside
+from support.verbs import answer, refusal
 
 from ringipam.api.cluster import Apply
 from ringipam.api.views import ShowStatus
@@ -23,7 +23,7 @@ def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges(others: in
 
     groups = {f"a{n}": Group(tuple(f"192.0.{n}.{at}/24" for at in range(1, 9))) for n in range(others // 8)}
     plan = Plan(group=groups | {"web": Group((bob.interface,), prefer="h5")})
-    refusals = [answer(world, host, Apply(plan)) for host in ("h5", "h1")]
+    refusals = [refusal(world, host, Apply(plan), InUseError) for host in ("h5", "h1")]
     world.run_for(30_000)
 
     assert [type(one) for one in refusals] == [InUseError, InUseError]
@@ -45,7 +45,7 @@ def test_apply_names_the_hosts_that_could_not_say_who_has_a_new_address_outside_
 def test_status_names_a_brought_user_outside_the_ranges_whose_address_a_group_has_already() -> None:
     world, _ = two_rings()
     bob = user_outside(world)
-    assert isinstance(answer(world, "h1", Apply(Plan(group={"web": Group((bob.interface,))}))), dict)
+    answer(world, "h1", Apply(Plan(group={"web": Group((bob.interface,))})))
     world.run_for(5_000)
 
     give_up(world)

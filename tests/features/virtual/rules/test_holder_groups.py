@@ -8,18 +8,18 @@ from typing import Any, Literal
 import pytest
 from group_daemons import Daemons
 from group_worlds import WEB, Mode, ring_with_daemons
-from support.holders import allocate_all, answer, apply, in_doubt, leased
+from support.holders import allocate_all, apply, in_doubt, leased
 from support.solo import ip
+from support.verbs import answer, answer_or_refusal, lose_disk, refusal, submit, until
 
 from ringipam.api.cluster import AddRange, Apply, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.api.views import ShowStatus, Why
 from ringipam.core.wire.leases import ChangeLasting
 from ringipam.core.wire.links import Envelope
-from ringipam.errors import InUseError
+from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError
 from ringipam.features.virtual.requests import MoveGroup, ShowGroups
 from ringipam.model.address import parse_cidr
-from ringipam.model.config import parse_init
 from ringipam.model.lease import MODE, spare_id
 from ringipam.model.plan import Group, Plan, Pool
 from sim.world.cluster import World
@@ -48,7 +48,7 @@ def test_a_new_range_gives_no_container_an_address_that_a_group_has() -> None:
     world.run_for(15_000)
     assert daemons.up(ip("10.1.0.1")) == ["h1"]
 
-    assert isinstance(answer(world, "h2", AddRange(parse_cidr("10.1.0.0/24"), 10_000)), dict)
+    answer(world, "h2", AddRange(parse_cidr("10.1.0.0/24"), 10_000))
     found = answer(world, "h2", Allocate("container", parse_cidr("10.1.0.0/24"), 10_000))
 
     assert isinstance(found, Leased), found
@@ -114,7 +114,7 @@ def test_a_clone_does_not_say_for_its_twin_that_an_address_is_down() -> None:
     apply(world, "h1")
     world.run_for(100_000)
 
-    assert isinstance(answer(world, "h1", ClaimAddress("container", WEB, 26, 5_000)), InUseError)
+    refusal(world, "h1", ClaimAddress("container", WEB, 26, 5_000), InUseError)
 
 
 def test_a_group_that_changes_to_majority_is_up_on_one_host_even_if_the_former_one_is_cut_off() -> None:
@@ -138,16 +138,14 @@ def test_nobody_can_claim_an_address_that_a_group_has_outside_the_ranges() -> No
     world.run_for(15_000)
     assert daemons.up(ip("192.0.2.1")) == ["h1"]
 
-    claimed = answer(world, "h2", ClaimAddress("container", ip("192.0.2.1"), 24, 5_000, outside=True))
-
-    assert isinstance(claimed, InUseError), claimed
+    refusal(world, "h2", ClaimAddress("container", ip("192.0.2.1"), 24, 5_000, outside=True), InUseError)
 
 
 def parted_as_a_range_is_added() -> tuple[World, Daemons]:
     """h1, h2 and h5 have agreed to a new range, and do not know that it was added."""
     world, daemons = ring_with_daemons(5, "10.0.0.0/28")
-    world.ask("h3", AddRange(parse_cidr("10.1.0.0/24"), 10_000))
-    assert world.run_until(lambda: len(world.hosts["h3"].disk.durable.ranges) > 1, 10_000)
+    submit(world, "h3", AddRange(parse_cidr("10.1.0.0/24"), 10_000))
+    until(world, lambda: len(world.hosts["h3"].disk.durable.ranges) > 1, 10_000)
     for host in ("h3", "h4"):
         for other in ("h1", "h2", "h5"):
             world.cut(host, other)
@@ -162,13 +160,10 @@ def test_a_group_does_not_come_up_in_a_range_that_was_perhaps_added(then: str) -
     if then == "another range is tried":
         world.run_for(12_000)
         for host in "h2", "h1":
-            answer(world, host, AddRange(parse_cidr("10.2.0.0/24"), 2_000))
+            refusal(world, host, AddRange(parse_cidr("10.2.0.0/24"), 2_000), RequestTimeoutError)
         world.run_for(3_000)
     elif then == "a disk is lost":
-        world.crash("h1")
-        world.lose_disk(world.hosts["h1"], parse_init("observer", ("h2:6783",)))
-        world.restart("h1")
-        world.run_for(10_000)
+        lose_disk(world, "h1", run_ms=10_000)
 
     apply(world, "h1", web=Group(("10.1.0.5/24",), prefer="h1", mode="majority" if then == "nothing" else "available"))
     world.run_for(15_000)
@@ -205,7 +200,7 @@ def test_a_group_takes_no_address_out_of_a_block_of_spare_addresses() -> None:
     world.run_for(15_000)
 
     assert daemons.up(ip("10.0.0.27")) == []
-    assert not isinstance(answer(world, "h2", ClaimAddress("c", ip("10.0.0.28"), 29, 5_000)), Leased)
+    refusal(world, "h2", ClaimAddress("c", ip("10.0.0.28"), 29, 5_000), InUseError)
 
 
 @pytest.mark.parametrize("mode", ["", "available"])
@@ -267,7 +262,7 @@ def test_with_verify_two_removed_hosts_that_are_switched_on_together_bring_up_no
         world.crash(name)
     world.run_for(15_000)
     peers = tuple(world.hosts[name].settings.peer for name in rack)
-    assert isinstance(answer(world, "h1", RemovePeers(peers, 10_000, off=True)), dict)
+    answer(world, "h1", RemovePeers(peers, 10_000, off=True))
     apply(world, "h1")
     world.run_for(150_000)
     leased(answer(world, "h1", ClaimAddress("container", WEB, 24, 10_000, is_new=True)))
@@ -278,7 +273,7 @@ def test_with_verify_two_removed_hosts_that_are_switched_on_together_bring_up_no
         world.restart(name)
     world.run_for(40_000)
 
-    assert not isinstance(answer(world, "h2", Allocate("waits", None, 2_000)), Leased)
+    refusal(world, "h2", Allocate("waits", None, 2_000), NotReadyError)
     assert daemons.up(WEB) == [], "a container on h1 has it"
 
 
@@ -293,7 +288,8 @@ def test_a_renamed_group_does_not_become_available_while_the_old_one_is_up_elsew
 
     apply(world, "h1", db=Group(("10.0.0.20/26",), prefer="h1", mode="majority"))
     world.run_for(20_000)
-    answer(world, "h1", Apply(Plan(group={"db": Group(("10.0.0.20/26",), prefer="h1", mode="available")})))
+    available = Apply(Plan(group={"db": Group(("10.0.0.20/26",), prefer="h1", mode="available")}))
+    refusal(world, "h1", available, NotReadyError, "under a former name")
     world.run_for(20_000)
 
     assert len({daemons.group_of[host, WEB] for host in daemons.up(WEB)}) == 1
@@ -313,7 +309,7 @@ def test_nobody_takes_an_address_as_outside_in_a_range_that_was_perhaps_added(ki
         "routes": RecordLease("", "c", address, 24, "container", {}),
         "claim": ClaimAddress("c", address, 24, 5_000, outside=True),
     }
-    assert not isinstance(answer(world, "h1", verbs[kind]), Leased)
+    assert not isinstance(answer_or_refusal(world, "h1", verbs[kind]), Leased)
 
 
 @pytest.mark.parametrize("new", ["192.0.2.2", "10.0.0.20"])
@@ -344,10 +340,10 @@ def test_a_change_to_majority_waits_for_all_although_the_one_to_available_was_no
     apply(world, "h1", web=majority)
     world.run_for(15_000)
     apply(world, "h1", web=Group(majority.addresses, prefer="h1", mode="available"))
-    assert world.run_until(lambda: h3.disk.durable.register[WEB].lease.mode == "available", 9_000)
+    until(world, lambda: h3.disk.durable.register[WEB].lease.mode == "available", 9_000)
     for other in ("h1", "h2"):
         world.cut("h3", other)
-    assert world.run_until(lambda: h1.peer is not None and not h1.peer.state.members.reachable(h3.settings.peer), 9_000)
+    until(world, lambda: h1.peer is not None and not h1.peer.state.members.reachable(h3.settings.peer), 9_000)
     apply(world, "h1", web=majority)
     world.run_for(5_000)
 
@@ -360,7 +356,7 @@ def test_a_change_to_majority_waits_for_all_although_the_one_to_available_was_no
 def test_addresses_are_outside_the_ranges_again_once_it_is_known_that_their_range_was_not_added() -> None:
     world, _ = ring_with_daemons()
     world.crash("h3")
-    world.ask("h1", AddRange(parse_cidr("10.1.0.0/24"), 5_000))
+    submit(world, "h1", AddRange(parse_cidr("10.1.0.0/24"), 5_000), may_fail=RequestTimeoutError)
     world.run_for(4_000)
     assert f"adding/{world.hosts['h1'].settings.peer}" in world.hosts["h1"].disk.durable.documents
     world.crash("h2")
@@ -386,15 +382,15 @@ def test_a_late_change_to_majority_does_not_count_once_the_group_was_available_a
 
     world.network.on_send = note
     apply(world, "h1", web=majority)
-    assert world.run_until(lambda: "majority" in steps, 9_000)
+    until(world, lambda: "majority" in steps, 9_000)
     others = ["h1", "h4", "h5"]
     world.network.cut_between(["h2"], [*others, "h3"])
     apply(world, "h1", web=Group(available.addresses, prefer="h3", mode="available"))
-    assert world.run_until(lambda: "h3" in daemons.up(WEB), 9_000)
+    until(world, lambda: "h3" in daemons.up(WEB), 9_000)
     world.network.mend_all()
     world.network.cut_between(["h3"], [*others, "h2"])
     apply(world, "h1", db=majority)
-    world.run_until(lambda: world.hosts["h1"].disk.durable.register[WEB].lease.mode == "majority", 5_000)
+    assert not world.run_until(lambda: world.hosts["h1"].disk.durable.register[WEB].lease.mode == "majority", 5_000)
     world.network.cut_between(["h2"], others)
     world.run_for(30_000)
 

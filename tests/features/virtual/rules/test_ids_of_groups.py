@@ -6,7 +6,8 @@ from contextlib import suppress
 from typing import Any
 
 from group_worlds import WEB, ring_with_daemons
-from support.holders import allocate_all, answer, apply
+from support.holders import allocate_all, apply
+from support.verbs import answer
 
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.errors import RequestError

@@ -10,6 +10,7 @@ from group_daemons import Daemons
 from group_voters import GROUP, voter, voters
 from support.peers import B, C
 from support.solo import Solo, ip
+from support.verbs import submit, until
 
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import Allocate, Leased, Release
@@ -32,9 +33,9 @@ def with_group(address: str = OUTSIDE, mode: Mode = "majority", hosts: int = 3) 
     """A ring in which h1 has the group."""
     world = World(1, hosts, "10.0.0.0/24", f"consensus={hosts}", checked=False, copies=2)
     daemons = Daemons(world)
-    world.ask("h1", Prime(10_000))
+    submit(world, "h1", Prime(10_000))
     world.run_for(10_000)
-    world.ask("h1", Apply(Plan(group={"web": Group((f"{address}/32",), prefer="h1", mode=mode)})))
+    submit(world, "h1", Apply(Plan(group={"web": Group((f"{address}/32",), prefer="h1", mode=mode)})))
     world.run_for(15_000)
     assert daemons.up(ip(address)) == ["h1"]
     return world, daemons
@@ -62,7 +63,7 @@ def test_s43_an_address_stays_up_while_containers_come_and_go(address: str, mode
     assert stays_up(world, daemons, address, 10_000)
     assert all(isinstance(request.answer, Leased) for request in started)
     for name in slow:
-        world.ask(name, Release("c"))
+        submit(world, name, Release("c"))
     assert stays_up(world, daemons, address, 15_000)
 
     for host in world.hosts.values():
@@ -90,7 +91,7 @@ def test_s43_beats_pass_the_commits_of_a_relay() -> None:
     assert stays_up(world, daemons, OUTSIDE, 5_000)
     slow_down(world, "h2")
 
-    world.ask("h2", Allocate("c", None, 30_000))
+    submit(world, "h2", Allocate("c", None, 30_000))
 
     assert stays_up(world, daemons, OUTSIDE, 15_000)
 
@@ -99,12 +100,12 @@ def test_s43_an_address_moves_while_all_disks_hang() -> None:
     world, daemons = with_group()
     slow_down(world, commit_ms=60_000)
     for name in world.hosts:
-        world.ask(name, Allocate("c", None, 30_000))
+        submit(world, name, Allocate("c", None, 30_000))
     world.run_for(2_000)
 
     world.crash("h1")
 
-    assert world.run_until(lambda: daemons.up(ip(OUTSIDE)) in (["h2"], ["h3"]), 10_000)
+    until(world, lambda: daemons.up(ip(OUTSIDE)) in (["h2"], ["h3"]), 10_000)
 
 
 def test_s43_a_failed_commit_ends_what_has_passed_it() -> None:
@@ -112,10 +113,10 @@ def test_s43_a_failed_commit_ends_what_has_passed_it() -> None:
     slow_down(world, "h1")
     world.hosts["h1"].disk.failing = True
 
-    world.ask("h1", Allocate("c", None, 30_000))
+    submit(world, "h1", Allocate("c", None, 30_000))
 
     assert stays_up(world, daemons, OUTSIDE, 3_900)
-    assert world.run_until(lambda: daemons.up(ip(OUTSIDE)) in (["h2"], ["h3"]), 15_000)
+    until(world, lambda: daemons.up(ip(OUTSIDE)) in (["h2"], ["h3"]), 15_000)
 
 
 @pytest.mark.parametrize("mutant", ["", "positions-pass-their-record"])
@@ -127,7 +128,7 @@ def test_s43_a_crash_in_a_slow_commit_does_not_look_like_a_rollback(mutant: str)
     slow_down(world, "h1", commit_ms=60_000)
 
     with applied(mutant) if mutant else nullcontext():
-        world.ask("h1", Allocate("c", None, 30_000))
+        submit(world, "h1", Allocate("c", None, 30_000))
         world.run_for(5_000)
     host.disk.failing = True  # so the commit is lost
     world.crash("h1")
@@ -142,7 +143,7 @@ def test_s43_a_probe_that_passes_does_not_count_as_having_heard_all_of_its_sende
     """Otherwise a conflict could be resolved while an objection still waits for the disk (S34)."""
     world, _ = with_group()
     slow_down(world, "h1", commit_ms=60_000)
-    world.ask("h1", Allocate("c", None, 30_000))
+    submit(world, "h1", Allocate("c", None, 30_000))
     world.run_for(1_000)
     members, slow = world.hosts["h2"].peer.state.members, world.hosts["h1"].settings.peer
     heard_ms = members.heard_ms[slow]
@@ -166,7 +167,7 @@ def records(solo: Solo) -> list[bool]:
 def test_s43_without_groups_no_record_may_be_passed() -> None:
     solo = Solo()
 
-    solo.ask(Allocate("c", None, 1_000))
+    solo.submit(Allocate("c", None, 1_000))
 
     assert records(solo) == [False]
 
@@ -193,7 +194,7 @@ def test_s43_the_end_of_a_lease_that_keeps_a_group_down_is_not_passed() -> None:
     solo = Solo()
     solo.link(B)
     for holder in ("in-the-way", "other"):
-        solo.ask(Allocate(holder, None, 1_000))
+        solo.submit(Allocate(holder, None, 1_000))
     in_the_way, other = solo.peer.leases.values()
     content = f'{{"addresses":["{address_text(in_the_way.at)}/32"],"mode":"majority"}}'
     solo.receive(B, Members((), (), (DocumentVersion("group/web", 1, B, content, ()),)))

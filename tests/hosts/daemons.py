@@ -1,0 +1,71 @@
+"""The words with which tests ask real daemons, and wait for them."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import socket
+import time
+from collections.abc import Callable
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any, Protocol
+
+import trio
+
+
+class Served(Protocol):
+    """A host or a daemon with an API."""
+
+    @property
+    def socket(self) -> Path: ...
+
+
+class _UnixConnection(HTTPConnection):
+    def __init__(self, path: Path) -> None:
+        super().__init__("localhost", timeout=60)
+        self._path = str(path)
+
+    def connect(self) -> None:
+        self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        self.sock.settimeout(self.timeout)
+        self.sock.connect(self._path)
+
+
+def ask(socket: Path, method: str, path: str, body: str = "") -> tuple[int, str]:
+    """Send a request to a socket. Returns the status and the body, and the caller must look at the status."""
+    connection = _UnixConnection(socket)
+    with closing(connection):
+        connection.request(method, path, body.encode())
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+def answer(host: Served, method: str, path: str, body: str = "") -> str:
+    """Send a request, and return the body of its answer. A refusal fails the test."""
+    status, text = ask(host.socket, method, path, body)
+    assert status < 300, f"{method} {path} was refused with {status}: {text}"
+    return text
+
+
+def warnings(host: Served, about: str = "") -> str:
+    """The warnings of a daemon that contain `about`, one on each line."""
+    return "\n".join(text for text in json.loads(answer(host, "GET", "/v1/status"))["warnings"] if about in text)
+
+
+def until(what: str, condition: Callable[[], Any], timeout_s: float = 20.0) -> Any:
+    """Wait until the condition is true, and return its value. Fails with `what` after the timeout."""
+    end = time.monotonic() + timeout_s
+    while time.monotonic() < end:
+        if found := condition():
+            return found
+        time.sleep(0.05)
+    raise AssertionError(f"not within {timeout_s} s: {what}")
+
+
+async def until_async(condition: Callable[[], Any], timeout_s: float = 20.0) -> None:
+    """Let other tasks run until the condition, which may be asynchronous, is true."""
+    with trio.fail_after(timeout_s):
+        while not (await found if inspect.isawaitable(found := condition()) else found):
+            await trio.sleep(0.01)
