@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import trio
 from calling import Host, body, conf, open_host
+from daemons import until_async
 
 from ringipam.api.leases import LeaseList, Leases, Release
 from ringipam.api.request import Answer, Verb
@@ -34,9 +35,7 @@ def leave(
 
 
 async def until_gone(path: Path) -> None:
-    with trio.fail_after(20):
-        while path.exists():
-            await trio.sleep(0.01)
+    await until_async(lambda: not path.exists())
 
 
 async def test_what_was_left_while_the_daemon_was_down_is_released_at_its_start(tmp_path: Path) -> None:

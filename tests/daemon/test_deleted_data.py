@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from daemons import until
 from process import PROGRAM, Daemon
 
 from ringipam import Client, StoreError
@@ -201,10 +202,7 @@ def test_a_deleted_write_ahead_log_loses_nothing(daemon: Daemon) -> None:
 
 
 def _wait_until_ready(client: Client) -> None:
-    end = time.monotonic() + 20
-    while client.status()["state"] != "ready":
-        assert time.monotonic() < end, client.status()
-        time.sleep(0.05)
+    until("it is ready", lambda: client.status()["state"] == "ready")
 
 
 def test_a_second_daemon_in_the_same_place_is_left_alone(daemon: Daemon, tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from ringipam.server.v1 import daemon_view
 pytestmark = pytest.mark.feature("page")
 
 
-def until(events, kind):
+def read_up_to(events, kind):
     """Return the events up to the first of a kind."""
     seen = []
     for event in islice(events, 200):
@@ -43,9 +43,9 @@ def test_a_client_sees_a_change_and_a_restart_and_then_all_new_events(daemon, re
         first = next(events)
         daemon.kill()
         daemon.start().close()
-        *before, restart = until(events, "restart")
+        *before, restart = read_up_to(events, "restart")
         client.apply({"pool": {"web": {"cidr": "10.32.1.0/24"}}})
-        after = until(events, "plan")
+        after = read_up_to(events, "plan")
 
         assert [one["number"] for one in (first, *before)] == list(range(1, len(before) + 2))
         assert (restart["number"], restart["level"]) == (0, "warning")

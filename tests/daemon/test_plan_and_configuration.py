@@ -7,11 +7,11 @@ import json
 import os
 import signal
 import subprocess
-import time
 from io import StringIO
 from pathlib import Path
 
 import pytest
+from daemons import until
 from ports import free_port
 from process import PROGRAM, Daemon
 
@@ -186,10 +186,7 @@ def test_sighup_reads_the_configuration_again_and_no_request_notices(daemon: Dae
 
 
 def _until_logged(daemon: Daemon, text: str) -> None:
-    end = time.monotonic() + 20
-    while text not in daemon.log:
-        assert time.monotonic() < end, daemon.log
-        time.sleep(0.02)
+    until(f"it logs: {text}", lambda: text in daemon.log)
 
 
 def test_export_warns_on_a_host_that_has_not_joined(tmp_path: Path) -> None:
