@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
-from support.verbs import restart, submit, until
+from support.verbs import refusal, restart, submit, until
 
 import sim.world.releases
 from ringipam.api.cluster import Apply, Prime
@@ -17,6 +16,7 @@ from ringipam.api.leases import Allocate
 from ringipam.core.wire.codec import encode
 from ringipam.core.wire.gossip import Offer
 from ringipam.core.wire.links import Envelope, Hello, Message
+from ringipam.errors import OutOfRangeError
 from ringipam.model import plan
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
@@ -224,9 +224,12 @@ def test_the_release_issues_addresses_of_an_unmanaged_pool_with_a_new_field(
     peers = [host.peer for host in world.hosts.values()]
     assert [[*peer.shared.plan.pool] for peer in peers if peer] == [[] if shelf else ["pods"], ["pods"]]
 
-    issues = pytest.raises(Violation, match=r"PoolsAreRespected: .* which is withheld")
-    with issues if shelf else nullcontext():
-        submit(world, "h1", Allocate("c1", parse_cidr("10.0.0.0/24"), 5_000))
+    allocation = Allocate("c1", parse_cidr("10.0.0.0/24"), 5_000)
+    if shelf:
+        with pytest.raises(Violation, match=r"PoolsAreRespected: .* which is withheld"):
+            submit(world, "h1", allocation)
+    else:
+        refusal(world, "h1", allocation, OutOfRangeError, "is not managed")
 
 
 def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on(archive: str) -> None:
