@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.verbs import answer, submit, until
+from support.verbs import answer, refusal, submit, until
 
 from ringipam.api.cluster import Rejoin
 from ringipam.api.leases import Allocate, Leased
@@ -12,7 +12,7 @@ from ringipam.core.durable import PutMeta
 from ringipam.core.rng import Rng
 from ringipam.core.wire.members import Introduced
 from ringipam.core.wire.space import Grant
-from ringipam.errors import NoSpaceError, RequestTimeoutError
+from ringipam.errors import NoSpaceError, NotReadyError, RequestTimeoutError
 from sim.world.cluster import World
 from sim.world.disk import Disk
 from sim.world.loop import Loop
@@ -214,7 +214,7 @@ def test_operators_also_remove_a_peer_that_a_host_was_about_to_become(lost: bool
     until(world, lambda: bool(host.fenced), 10_000)
     fenced = host.disk.read()
     world.network.unsaid = frozenset({Introduced})
-    answer(world, "h3", Rejoin(drop_leases=False), limit_ms=60_000)
+    refusal(world, "h3", Rejoin(drop_leases=False), NotReadyError, "must know the new peer first", 60_000)
     successor = host.disk.durable.meta["successor"]
     world.crash("h3")
     if lost:

@@ -13,7 +13,8 @@ from ringipam.model.lease import Lease
 from ringipam.model.plan import Group, Plan
 from sim.actors.operators import RENAMED
 from sim.world.cluster import World
-from support.verbs import answer, answer_or_refusal
+from support.verbs import answer
+from support.worlds import FULL
 
 
 def leased(found: object) -> Lease:
@@ -31,7 +32,9 @@ def allocate_all(world: World, *hosts: str) -> dict[str, str]:
     """Allocate on these hosts until they find no free address. Returns each new address with its holder."""
     found: dict[str, str] = {}
     for host in hosts:
-        while isinstance(got := answer_or_refusal(world, host, Allocate(f"{host}-{len(found)}", None, 5_000)), Leased):
+        while isinstance(
+            got := answer(world, host, Allocate(f"{host}-{len(found)}", None, 5_000), may_fail=FULL), Leased
+        ):
             found[str(got.lease.address)] = got.lease.id
     return found
 

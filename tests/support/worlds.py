@@ -9,12 +9,15 @@ from ipaddress import IPv4Address, IPv4Network
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.recovery.replication import COPY_INTERVAL_MS
+from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.lease import Lease
 from sim.world.cluster import World
 from sim.world.releases import ARCHIVES, released
-from support.verbs import answer, answer_or_refusal, until
+from support.verbs import answer, until
 
 SOON_MS = COPY_INTERVAL_MS + 600
+FULL = NoSpaceError, RequestTimeoutError
+"""How an allocation ends when no address can be had. After any other refusal, free addresses may be left."""
 
 
 def world_of(hosts: int = 4, copies: int = 2, address_range: str = "10.0.0.0/24", *, checked: bool = True) -> World:
@@ -55,7 +58,7 @@ def filled(world: World, *hosts: str) -> None:
     """Allocate on these hosts until the range is full."""
     for host in hosts:
         for number in range(300):
-            if not isinstance(answer_or_refusal(world, host, Allocate(f"{host}-{number}", None, 3_000)), Leased):
+            if not isinstance(answer(world, host, Allocate(f"{host}-{number}", None, 3_000), may_fail=FULL), Leased):
                 break
 
 
