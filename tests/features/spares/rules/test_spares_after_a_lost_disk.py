@@ -149,25 +149,21 @@ def test_a_marked_block_of_a_stale_replica_is_not_configured_over_a_container_el
     lease_for(world, current, ClaimAddress("brief", spare.at + 2, 27, 5_000))
     answer(world, current, Release("brief"))
     container = lease_for(world, fourth, ClaimAddress("container", spare.at + 2, 27, 5_000))
-    lease_for(world, "h2", Allocate("short", None, 5_000))
     world.run_for(3_000)
     for host in ("h2", current):
         world.crash(host)
     lose(world, "empty", world.hosts["h2"].disk.read())
-    world.restart(current)
-    world.run_for(20_000)
-    answer(world, "h2", Release("short"))
-    world.run_for(5_000)
 
-    world.restart(stale)
-    world.run_for(20_000)
+    for host in (stale, current):  # in the other order, the newer replica proves the release
+        world.restart(host)
+        world.run_for(20_000)
     kept: Any = answer(world, "h2", KeepSpares(frozenset()))
 
     assert leases_on(world, "h2") == {spare.id}
     assert not kept.places
     assert str(container.address) in in_doubt(world, fourth)
     assert f"{spare.address} is not configured, as it is in doubt" in str(answer(world, "h2", ShowStatus()))
-    assert "in doubt" in str(answer(world, "h2", AllocateBlock(spare.id, 30, None, 5_000, READY, pool="ready")))
+    refusal(world, "h2", AllocateBlock(spare.id, 30, None, 5_000, READY, pool="ready"), NotReadyError, "in doubt")
 
 
 @pytest.mark.parametrize(
