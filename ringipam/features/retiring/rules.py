@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from ringipam.core.durable import Stored
-from ringipam.core.learning import OnceLearned, check_has_learned
+from ringipam.core.learning import check_has_learned
 from ringipam.core.leases.surveys import Survey
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
@@ -37,13 +37,12 @@ class RangeStates(Part):
         self._receipts = peer.receipts
         self._surveys, self._names = peer.surveys, peer.state.address_names
         peer.receipts.kinds.add(RANGE)
-        self._mark_once_learned = OnceLearned(peer.state, self._mark)
         self._marks: Waiting[MarkRange] = Waiting(peer.state)
         self._surveying: Waiting[None] = Waiting(peer.state)
         self._shows: Waiting[Cidr] = Waiting(peer.state, self._planned)
 
     def verbs(self) -> Verbs:
-        return {MarkRange: self._mark_once_learned, ShowRange: self._show, SurveyRange: self._survey}
+        return {MarkRange: self._mark, ShowRange: self._show, SurveyRange: self._survey}
 
     def _show(self, request: int, verb: ShowRange) -> None:
         self._check_is_range(verb.range)
