@@ -71,10 +71,10 @@ REPEATED = (
 )
 """In this order, on one host."""
 REPEATED_ELSEWHERE = {
-    "cni uninstall": "daemon/test_scripts.py",
-    "prime": "daemon/test_scripts.py",
-    "leave": "daemon/test_scripts.py",
-    "remove-peer": "daemon/test_scripts.py",
+    "cni uninstall": "daemon/test_commands_in_scripts.py",
+    "prime": "daemon/test_commands_in_scripts.py",
+    "leave": "daemon/test_commands_in_scripts.py",
+    "remove-peer": "daemon/test_commands_in_scripts.py",
     "repair": "cli/test_disk.py",
     "conflicts resolve": "hosts/test_strangers_on_the_network.py",
     "routes": "hosts/test_routes.py",

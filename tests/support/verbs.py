@@ -6,13 +6,15 @@ The core returns a refusal as a value. These calls raise instead, so that a refu
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
 from ringipam.errors import RingIpamError
 from ringipam.model.config import Init, Mode
-from sim.world.cluster import Request, World
+
+if TYPE_CHECKING:  # the fuzzer uses `Solo` without the simulator
+    from sim.world.cluster import Request, World
 
 E = TypeVar("E", bound=RingIpamError)
 Errors = type[RingIpamError] | tuple[type[RingIpamError], ...]
