@@ -458,6 +458,8 @@ class Views(Part):
         held = self.holders.held(conflict.start, conflict.end)
         others = (f". To end the lease of {one.id}, {step}" for one in held if (step := instead_of_release(one)))
         instead = "".join(islice(others, 2))
+        if self.history.fenced:
+            instead += ". This host is fenced and can resolve nothing, so do what `ringipam status` says next"
         return (
             f"reported by {conflict.source}. These addresses are not issued. If two containers or networks use one"
             " address, remove one of them and release its lease. Never release the lease of a container of Docker's"

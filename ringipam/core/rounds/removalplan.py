@@ -123,8 +123,8 @@ class RemovalPlans(Part):
         """Only the operator can know whether a silent host is off or cut off."""
         names = ", ".join(map(name_of, targets))
         return RequestError(
-            "nothing was removed: a host that is only out of reach keeps its addresses, and nobody else issues them. A"
-            f" removal takes about {count_text(self._in_use(targets, found), 'address')} from the containers there."
+            "nothing was removed: a host that is only out of reach keeps its addresses, and nobody else issues them."
+            f" With a removal, the containers there lose about {count_text(self._in_use(targets, found), 'address')}."
             f" Check that {names} {'are' if targets[1:] else 'is'} switched off or destroyed for good. Then say so"
             " with --off"
         )

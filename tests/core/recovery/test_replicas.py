@@ -198,7 +198,7 @@ def test_a_removal_says_what_is_known_of_the_host_and_ends_its_copies() -> None:
     assert (known["peer"], known["leases"]) == (peer, 2)
     assert 10 <= known["last_heard_s"] <= 20
     error = refusal(world, "h3", RemovePeers((peer,), 5_000), RequestError)
-    assert "takes about 2 addresses from the containers" in str(error)
+    assert "the containers there lose about 2 addresses" in str(error)
 
     answer(world, "h3", RemovePeers((peer,), 5_000, off=True))
     world.run_for(5_000)
