@@ -47,6 +47,8 @@ class Module:
                     self.returned.append((function, value))
                 case ast.Expr(value) | ast.Assign([ast.Name("_") | ast.Tuple([ast.Name("_"), _])], value):
                     self.dropped += _parts(value.elt if isinstance(value, ast.ListComp) else value)
+                case ast.FunctionDef():
+                    self.dropped += _only_asked_if_open(node)
                 case ast.Assert(test) | ast.If(test) | ast.While(test):
                     self.tested += _parts(test)
             for field in "body", "orelse", "finalbody", "handlers", "cases":
@@ -77,6 +79,18 @@ def _parts(node: ast.expr) -> list[ast.expr]:
         case ast.UnaryOp(ast.Not(), one):
             return _parts(one)
     return [node]
+
+
+def _only_asked_if_open(function: ast.FunctionDef) -> Iterator[ast.expr]:
+    """The values of those variables of which a function reads only `open`. A refused request is not open either."""
+    nodes = list(ast.walk(function))
+    asked = {id(node.value) for node in nodes if isinstance(node, ast.Attribute) and node.attr == "open"}
+    loads = [node for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load)]
+    read = {node.id for node in loads if id(node) not in asked}
+    for node in nodes:
+        match node:
+            case ast.Assign([ast.Name(name)], value) if name not in read:
+                yield value
 
 
 def _is_wait(node: ast.expr) -> bool:

@@ -60,3 +60,10 @@ def test_a_result_that_may_be_an_error_is_neither_dropped_nor_only_true(line: st
 )
 def test_calls_that_raise_and_results_that_are_checked_pass(line: str) -> None:
     assert found_in(line) == []
+
+
+def test_a_request_of_which_a_test_reads_only_whether_it_is_open_counts_as_dropped() -> None:
+    test = "def test_it():\n    request = world.ask(host, verb)\n    assert not request.open\n"
+
+    assert list(findings({"test_it.py": test})) == [f"test_it.py:2: {DROPPED}"]
+    assert list(findings({"test_it.py": f"{test}    assert request.answer is None\n"})) == []

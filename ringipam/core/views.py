@@ -226,9 +226,9 @@ class Views(Part):
             came_back = ", ".join(f"{peer} came back as {after}" for peer, after in former.items())
             found.append(
                 f"{came_back} and may have lost leases. Check that `ringipam list` on {' and on '.join(hosts)} shows"
-                " every address in use there, with the right holder. Stop any holder that is missing, or claim its"
-                " address right after the removal if no other holder has it. Switch off any other machine called"
-                f" {' or '.join(hosts)}. Then free the old ranges: `ringipam remove-peer {peers} --off`"
+                " every address in use there, with the right holder. Stop any holder whose address is not listed under"
+                " its id, or claim its address right after the removal if no other holder has it. Switch off any other"
+                f" machine called {' or '.join(hosts)}. Then free the old ranges: `ringipam remove-peer {peers} --off`"
             )
         found += [
             f"{peer} is gone and still owns addresses. Check that its machine is off for good. If the machine is a"
@@ -453,7 +453,8 @@ class Views(Part):
             return (
                 f"{again} has run again from another data directory, and may have given these addresses to other"
                 " holders here. Check that `ringipam list` shows every address in use here, with the right holder."
-                f" Stop any holder that is missing. Then run `ringipam remove-peer {again} --off`"
+                " Stop any holder whose address is not listed under its id. Then run"
+                f" `ringipam remove-peer {again} --off`"
             )
         held = self.holders.held(conflict.start, conflict.end)
         others = (f". To end the lease of {one.id}, {step}" for one in held if (step := instead_of_release(one)))

@@ -27,6 +27,15 @@ from ringipam.core.recovery.replica_merge import ReplicaMerge
 from ringipam.core.state import State
 
 
+def wire_state(state: State) -> None:
+    """The callbacks among the pieces of the state, for a driver that builds no `Peer`."""
+    state.effects.is_passable = state.passing.is_passable
+    state.possession.listener = state.table
+    state.pools.changed = state.ranges.note_pools
+    state.history.others = state.shared.who_must_confirm
+    state.history.on_current = state.former.end_reconciled
+
+
 def wire(
     state: State,
     links: Links,
@@ -37,20 +46,15 @@ def wire(
     whence: Callable[[], str],
 ) -> None:
     """Call this once, before the features are built. Each callback is described where it is declared."""
+    wire_state(state)
+
     # What a step produces.
     state.effects.send = router.send
     state.effects.send_passing = partial(router.send, mark=send_passing)
     state.effects.send_probe = partial(router.send, mark=send_probe)
-    state.effects.is_passable = state.passing.is_passable
     state.effects.whence = whence
 
-    # Which addresses are free.
-    state.possession.listener = state.table
-    state.pools.changed = state.ranges.note_pools
-
     # Whether this host's data is current.
-    state.history.others = state.shared.who_must_confirm
-    state.history.on_current = state.former.end_reconciled
     state.history.continue_apart = rejoins.continue_apart
     state.former.is_unsought = merge.is_unsought
 

@@ -18,12 +18,13 @@ def why_owner_is_silent(part: Part, owner: str) -> str:
     if after := part.shared.successor_of(owner):
         return (
             f"{owner}, which owns the address, came back as {after}. Check that `ringipam list` on {name} shows every"
-            f" address in use there. Switch off any other machine called {name}. Then run"
+            f" address in use there, with the right holder. Switch off any other machine called {name}. Then run"
             f" `ringipam remove-peer {owner} --off`, and repeat the request"
         )
     if part.members.gone(owner):
         return (
-            f"{name}, which owns the address, is no member. Once it has rejoined or is off, run"
+            f"{name}, which owns the address, is no member. Check that its machine is off for good. If it has"
+            " rejoined, check instead that `ringipam list` there shows every address in use there. Then run"
             f" `ringipam remove-peer {owner} --off`, and repeat the request"
         )
     step = f". {_start_or_remove(part, owner)}" if owner else f": {GONE_OR_BACK}"

@@ -42,8 +42,8 @@ from ringipam.model.counts import count_text
 from ringipam.model.lease import FIRST_MAC, GROUP, LASTING, Lease, machine_of
 
 AFTER_REJOIN = (
-    "`ringipam list` shows every address in use on this host, with the right holder. Stop any holder that is missing,"
-    " or claim its address right after the {} if no other holder has it"
+    "`ringipam list` shows every address in use on this host, with the right holder. Stop any holder whose address is"
+    " not listed under its id, or claim its address right after the {} if no other holder has it"
 )
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
 NO_WITNESS = (

@@ -184,8 +184,8 @@ class Leaving(Part):
             networks = ". First remove Docker's networks: each keeps an address of its block" if has_networks else ""
             claims = next((CLAIMED.format(one.id) for one in leases if one.class_ == STATIC and not one.via), "")
             raise RequestError(
-                f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}{networks}. Stop each"
-                f" holder, and run `ringipam release ID`{spare}{claims}. If the holders are gone already, use"
+                f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}{networks}{claims}."
+                f" Stop each holder, and run `ringipam release ID`{spare}. If the holders are gone already, use"
                 " --drop-leases"
             )
 

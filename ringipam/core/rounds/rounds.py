@@ -486,5 +486,5 @@ def _alive_error(alive: Sequence[str], witness: str) -> RequestError:
     names = ", ".join(map(name_of, alive))
     return RequestError(
         f"nothing was removed: {name_of(witness)} has a connection with {names}. Run `ringipam leave` on {names}, or"
-        " switch the machine off for good and try again"
+        f" switch {'the machines' if alive[1:] else 'the machine'} off for good and try again"
     )

@@ -19,6 +19,7 @@ from ringipam.features.pods.requests import ChooseKept, Chosen
 from ringipam.features.pods.stays import SERVICE, Service, Stays, asking_service
 from ringipam.features.pods.tables import best_match, first_pools
 from ringipam.model.address import Range
+from ringipam.model.lease import CONTAINER
 
 AGAIN_MS = 100
 
@@ -100,7 +101,7 @@ class Choices(Part):
 
     def _why_held_here(self, address: int) -> str:
         """If a container of this host has the lease of a kept address: how it may have come here, and what ends it."""
-        if (lease := self.leases.at(address)) is None or lease.via != "cni" or lease.class_ != "container":
+        if (lease := self.leases.at(address)) is None or lease.via != "cni" or lease.class_ != CONTAINER:
             return ""
         step = f"If its container is gone, run `ringipam release {lease.id}` on this host"
         if self.holders.is_former_peer(owner := self.possession.ring.at(address).owner):

@@ -20,6 +20,7 @@ from ringipam.core.state import State
 from ringipam.core.timers import Timer
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import DocumentVersion, Seen
+from ringipam.core.wiring import wire_state
 from ringipam.features.virtual.addresses import VirtualAddresses
 from ringipam.features.virtual.groups import Groups, _Bid
 from ringipam.features.virtual.messages import SUPPORT_MS, VOTERS, Beat, GiveUp, Support, VoterSet
@@ -69,6 +70,7 @@ class Host:
         """Start from the disk. The kernel still has the address."""
         settings = Settings(self.peer, (), None, "", parse_init("alone", ()))
         self.state = state = State(settings, copied(self.stored), Chance(0), self.now)
+        wire_state(state)
         self.voters = Voters(state, self.stored)
         self.supporter = Supporter(state, self.voters)
         self.groups = Groups(state, self.voters, self.supporter, VirtualAddresses(state))

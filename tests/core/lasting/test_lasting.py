@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 from support.holders import in_doubt
 from support.solo import ip, keeping_copies
-from support.verbs import answer, answer_or_refusal, lose_disk, refusal, restart, warnings
+from support.verbs import answer, answer_or_refusal, lose_disk, refusal, restart, submit, warnings
 from support.worlds import lease_of, world_of
 
 from ringipam.api.cluster import Leave, RemovePeers, Resolve
@@ -297,7 +297,7 @@ def test_a_member_that_agreed_to_a_removal_confirms_nothing_for_the_target(away_
     world.run_for(12_000)
     world.cut("h2", "h4")
     world.cut("h3", "h4")
-    asked = world.ask("h2", RemovePeers(("h1",), 60_000, off=True))  # h3 agrees, and h4 does not answer
+    asked = submit(world, "h2", RemovePeers(("h1",), 60_000, off=True))  # h3 agrees, and h4 does not answer
     world.run_for(3_000)
     assert asked.open
     world.crash("h2")

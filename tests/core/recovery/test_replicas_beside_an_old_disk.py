@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from support.holders import in_doubt, leased
 from support.late_replicas import lose
-from support.verbs import answer, restart, until
+from support.verbs import answer, restart, submit, until
 from support.worlds import SOON_MS, allocate, copies_of, leases_on, world_of
 
 from ringipam.api.host import Farewell
@@ -150,7 +150,7 @@ def test_a_host_that_stops_soon_after_its_start_copies_its_last_lease(seed: int)
     world.restart("h2")
     allocate(world, "h2", ["last"])
 
-    farewell = world.ask("h2", Farewell())
+    farewell = submit(world, "h2", Farewell())
     for _ in range(1_000):  # a daemon that stops waits a second at most
         if farewell.open:
             world.run_for(1)

@@ -59,6 +59,7 @@ def test_a_removal_that_is_refused_hides_no_free_address(is_refused: bool) -> No
     world.network.mend_all()
     if is_refused:
         until(world, lambda: not removal.open, 10_000)
+        assert "has a connection with h3" in str(removal.answer)
         assert not world.hosts["h1"].disk.durable.pledges
 
     for number in range(29):

@@ -68,7 +68,7 @@ class Item(Struct):
     """The `lasting_class` of its id."""
     sources: Sources
     waits_for: Wait = Wait.SOURCES
-    """How the last attempt has ended. It is only read to explain a delay (leases/delays.py)."""
+    """How the last attempt has ended. It decides nothing. A time-out names a search for devices by it (delays.py)."""
     waiter: Waiter | None = None
     """The item's place in a search for space of other hosts (ownership/search.py)."""
 

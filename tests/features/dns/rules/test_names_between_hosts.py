@@ -146,12 +146,12 @@ def test_a_restart_replaces_a_table_of_several_pages_as_a_whole() -> None:
 def test_a_new_table_waits_for_the_engines_and_they_are_read_only_while_it_is_wanted() -> None:
     world = cluster()
     address = start(world, "h2", "_")
-    wanted = world.ask("h2", AwaitNamesWanted(True))
+    wanted = submit(world, "h2", AwaitNamesWanted(True))
     lookups = serve(world)
     assert (wanted.open, lookups.is_complete) == (False, False)
 
     answer(world, "h2", NameContainers({address: Endpoint(frozenset({"web"}))}))
-    unwanted = world.ask("h2", AwaitNamesWanted(False))
+    unwanted = submit(world, "h2", AwaitNamesWanted(False))
     until(world, lambda: lookups.is_complete, AGREED_MS)
     assert (names(world), unwanted.open) == ({"web"}, True)
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import asdict, replace
 from support.solo import Solo, ip
-from support.verbs import answer, refusal
+from support.verbs import answer, refusal, submit
 
 from ringipam.api.cluster import Apply, Leave, Prime
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
@@ -480,7 +480,7 @@ def test_a_host_that_is_leaving_does_not_promise_to_keep_an_address() -> None:
     answer(world, "h1", Apply(Plan(pool={"public": replace(POOL, standby=4)})))
     world.run_for(20_000)
 
-    leaving = world.ask("h1", Leave(20_000))
+    leaving = submit(world, "h1", Leave(20_000))
     world.run_for(100)
 
     assert leaving.open

@@ -8,7 +8,7 @@ from group_daemons import Daemons
 from group_partitions import part
 from support.holders import apply, leased
 from support.solo import ip
-from support.verbs import answer, refusal, until
+from support.verbs import answer, refusal, submit, until
 
 from ringipam.api.cluster import AddRange, Apply, Leave, Prime
 from ringipam.api.leases import Allocate, ClaimAddress, Leased
@@ -102,7 +102,7 @@ def test_of_two_hosts_that_had_it_up_in_a_partition_the_one_that_keeps_it_become
     part(world, "h3")
     world.run_for(20_000)
     assert daemons.up(ADDRESS) == ["h2", "h3"]
-    adding = world.ask("h1", AddRange(RANGE, 30_000))
+    adding = submit(world, "h1", AddRange(RANGE, 30_000))
     world.network.mend_all()
     until(world, lambda: not adding.open, 30_000)
     answer(world, "h1", Apply(Plan(POOLS, GROUPS)))

@@ -76,7 +76,7 @@ def test_s43_an_address_stays_up_while_a_pool_is_added() -> None:
     slow_down(world)
     plan = world.hosts["h1"].peer.shared.plan
 
-    applying = world.ask("h1", Apply(Plan({"db": Pool("10.0.0.64/28")}, plan.group)))
+    applying = submit(world, "h1", Apply(Plan({"db": Pool("10.0.0.64/28")}, plan.group)))
 
     assert stays_up(world, daemons, OUTSIDE, 30_000)
     assert not applying.open
