@@ -10,7 +10,7 @@ from typing import Any
 
 from ringipam.cli.names import group_with, lease_of_name, names_in_dns, planned_networks, tenants_of_pools
 from ringipam.errors import RequestError
-from ringipam.model.address import address_text, parse_address, parse_cidr, parse_listed, parse_span
+from ringipam.model.address import Range, address_text, parse_address, parse_cidr, parse_listed, parse_span
 from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease, holder_text, pod_of
 from ringipam.model.preference import passed_over
@@ -27,6 +27,7 @@ from ringipam.terminal.arguments import (
     confirm,
     flag,
     view,
+    watching,
 )
 from ringipam.terminal.output import (
     labels_text,
@@ -95,12 +96,20 @@ def _resolve(options: Namespace) -> None:
     if not options.yes and is_one and (user := _other_user(client(options).conflicts(), address_text(start))):
         question = f"let others have {span}, although {user} answers for it"
     confirm(options, question)
-    done = client(options).resolve(options.first, options.last, options.take)
+    daemon = client(options)
+    has_changed = watching(options, lambda: _within(daemon.conflicts(), Range(start, end)))
+    done = daemon.resolve(options.first, options.last, options.take)
     addresses = " to ".join(dict.fromkeys(done["resolved"]))
     text = f"no longer in doubt: {addresses}"
     if waits_for := " and ".join(done.get("waits_for", ())):
         text = f"{addresses} stays in doubt until this host hears from {waits_for} again: see `ringipam conflicts`"
-    print_change(options, done, True, text)
+    print_change(options, done, has_changed(), text)
+
+
+def _within(conflicts: Mapping[str, Any], span: Range) -> list[View]:
+    """Return the conflicts that have an address of the span."""
+    found = of_both_families(conflicts, "conflicts")
+    return [one for one in found if span.intersect(Range(*parse_span(one["first"], one["last"])))]
 
 
 def _other_user(conflicts: Mapping[str, Any], address: str) -> str:

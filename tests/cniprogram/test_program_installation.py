@@ -73,11 +73,11 @@ def test_uninstall_removes_both_files_unless_another_network_needs_the_program(
     program, conflist, own = (tmp_path / name for name in ("bin/ringipam", "conf/10-ringipam.conflist", "conf/a.conf"))
     install("--mtu", "1400")
     own.write_text('{"type": "macvlan", "ipam": {"type": "ringipam"}}')
-    assert uninstall() == {"removed": [str(conflist)], "kept": [str(own), str(program)]}
+    assert uninstall() == {"removed": [str(conflist)], "kept": [str(own), str(program)], "changed": True}
 
     own.write_text('{"type": "macvlan", "ipam": {"type": "dhcp"}}')
     install()
-    assert uninstall() == {"removed": [str(conflist), str(program)], "kept": []}
+    assert uninstall() == {"removed": [str(conflist), str(program)], "kept": [], "changed": True}
     assert list(files(tmp_path)) == ["conf/a.conf"]
 
 
@@ -383,6 +383,7 @@ def test_json_says_what_was_done(install: Install, tmp_path: Path) -> None:
     done = install("--json", "--dry-run", "--socket", "/run/s", "--cni-dir", "/var/x")
 
     assert json.loads(done.out) == {
+        "changed": False,
         "dry_run": True,
         "program": {"path": f"{tmp_path}/bin/ringipam", "done": "written"},
         "conflist": {"path": f"{tmp_path}/conf/10-ringipam.conflist", "done": "written"},
