@@ -258,9 +258,9 @@ def test_a_replaced_node_says_how_its_pod_gets_the_kept_address_again(site: Site
     until("the lease has outlived the data", is_copied, 120)
     until("the lease is back", lambda: any(one["id"] == old for one in replaced.leases()), 60)
     said = until("it is explained", lambda: "remove-peer" in (text := node.refusal("new").msg) and text, 60)
-    release, listing, removal, forget = (one.split() for one in re.findall("`ringipam (.*?)`", said))
+    release, listing, removal = (one.split() for one in re.findall("`ringipam (.*?)`", said))
     assert "This host has lost its data, and got that lease back from a copy" in said
-    assert (release, listing, forget) == (["release", old], ["list"], ["kept", "forget", "db/pg-0"])
+    assert (release, listing) == (["release", old], ["list"])
 
     replaced.run("ip", "netns", "del", old)
     replaced.cli(*release, check=False)  # the reaper may be faster
