@@ -73,13 +73,17 @@ def _repair(options: Namespace) -> int:
     repairs: list[str] = []
 
     def ask(what: str) -> bool:
-        print(what if options.yes else f"{what}? [y/N] ", end="\n" if options.yes else "", file=screen, flush=True)
-        answer = "yes\n" if options.yes else sys.stdin.readline()
-        if not answer.endswith("\n"):
-            print(file=screen)
-        if is_wanted := answer.strip().lower() in ("y", "yes"):
-            repairs.append(what)
-        return is_wanted
+        if options.yes:
+            print(what, file=screen)
+        else:
+            print(f"{what}? [y/N] ", end="", file=screen, flush=True)
+            answer = sys.stdin.readline()
+            if not answer.endswith("\n"):
+                print(file=screen)
+            if answer.strip().lower() not in ("y", "yes"):
+                return False
+        repairs.append(what)
+        return True
 
     progress.waits_for(f"the check and repair of {options.data_dir}")
     is_sound = repair(options.data_dir, datetime.now(UTC), ask, lambda text: print(text, file=screen))

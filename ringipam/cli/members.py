@@ -14,6 +14,7 @@ from ringipam.model.address import Cidr, parse_cidr, parse_range
 from ringipam.model.closed import open_ranges
 from ringipam.model.config import TIMEOUT_S, check_timeout
 from ringipam.model.counts import count_text
+from ringipam.model.peers import GONE
 from ringipam.model.preference import by_preference
 from ringipam.model.times import age_text
 from ringipam.terminal.arguments import (
@@ -46,7 +47,6 @@ if TYPE_CHECKING:
     from ringipam import Client
     from ringipam.results import RejoinDict, RemovalDict, TargetDict
 
-GONE = "left", "removed"
 LOST_TOGETHER = "users, machines and devices that only these hosts knew lose their addresses: `claim` them again"
 
 
@@ -183,7 +183,8 @@ def _remove(options: Namespace) -> None:
             " host that does not answer."
         )
     confirm(options, f"{question} Continue")
-    members = {f"{one['name']}.{one['uid']}" for one in daemon.peers()["peers"] if one["state"] not in GONE}
+    known_peers = daemon.peers()["peers"] if options.json else []
+    members = {f"{peer['name']}.{peer['uid']}" for peer in known_peers if peer["state"] not in GONE}
     done = daemon.remove_peers(*options.peers, off=off, force=options.force, timeout=timeout)
     advise_claims(daemon, claimed)
     if options.json:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.model.counts import count_text
 from ringipam.model.names import names_text
+from ringipam.model.peers import GONE
 from ringipam.model.times import DEAD_S, SILENT_S, age_text
 from ringipam.terminal.output import warn
 
@@ -51,7 +52,7 @@ def _members(daemon: Client) -> Members:
     status = daemon.status()
     if status["state"] in ("left", "fenced"):
         return Members([], 1)  # the command's own answer says more
-    others = [one for one in daemon.peers()["peers"] if one["state"] not in ("left", "removed")]
+    others = [one for one in daemon.peers()["peers"] if one["state"] not in GONE]
     running = {status["peer"]["name"], *(one["name"] for one in others if one["last_seen_s"] == 0)}
     silent = [
         Silent(f"{one['name']}.{one['uid']}", one["last_seen_s"], one["name"] in running)

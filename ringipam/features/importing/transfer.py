@@ -30,6 +30,7 @@ from ringipam.features.importing.requests import MadeLease
 from ringipam.features.importing.subnets import Subnets
 from ringipam.model.address import enclosing, parse_address, parse_cidr, parse_interface
 from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease, is_nameless, with_helpers
+from ringipam.model.peers import GONE
 from ringipam.terminal.output import of_both_families, warn
 
 if TYPE_CHECKING:
@@ -63,7 +64,7 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     peers = daemon.peers()["peers"]
     return Cluster(
         status["peer"]["name"],
-        {status["peer"]["name"], *(one["name"] for one in peers if one["state"] not in ("left", "removed"))},
+        {status["peer"]["name"], *(one["name"] for one in peers if one["state"] not in GONE)},
         [parse_cidr(one["range"]) for one in status["ranges"]],
         tuple(map(parse_cidr, status["subnet"].split())),
         plan["plan"],

@@ -12,6 +12,7 @@ from ringipam.model.address import parse_cidr
 from ringipam.model.counts import count_text
 from ringipam.model.lease import with_helpers
 from ringipam.model.networks import Networks
+from ringipam.model.peers import GONE
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -93,7 +94,7 @@ def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
 
     status = daemon.status()
     here, ranges = status["peer"]["name"], [parse_cidr(one["range"]) for one in status["ranges"]]
-    others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in ("left", "removed")} - {here}
+    others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in GONE} - {here}
     progress.waits_for("test packets between the containers of this host and those of the others")
     unrouted = list(map(parse_cidr, found.get("unrouted", ())))  # a daemon of release 0.4 does not say it
     shown = found["routes"] if found["mode"] == "direct" else ()

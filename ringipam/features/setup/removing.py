@@ -33,6 +33,7 @@ from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.model.lease import CONTAINER, GROUP, SETUP, Lease, is_tunnel_address, with_helpers
+from ringipam.model.peers import GONE
 from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
@@ -106,7 +107,7 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
                 if is_last and options.delete_data
                 else []
             )
-        has_others = any(peer["state"] not in ("left", "removed") for peer in peers)
+        has_others = any(peer["state"] not in GONE for peer in peers)
         by_routes = [lease for lease in leases if lease.ticket]
         managed = [parse_cidr(one["range"]) for one in status["ranges"]]
         may_have_leases = status["leases"] > sum(map(_has_no_user, leases))

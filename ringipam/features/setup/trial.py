@@ -11,6 +11,7 @@ from ringipam.errors import RingIpamError
 from ringipam.features.setup import service
 from ringipam.features.setup.connections import BRIDGE_COPY
 from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
+from ringipam.model.peers import GONE
 from ringipam.node.store.directory import LOCK
 
 DISCONNECT = "ringipam dns disconnect-docker --yes"
@@ -22,7 +23,7 @@ def for_a_daemon() -> str:
     """Return a sentence for an error, or "" if the daemon that runs has other hosts in its ring."""
     with suppress(RingIpamError), Client(SYSTEM_SOCKET) as daemon:
         process, peers = service.daemon_process(), daemon.peers()["peers"]
-        if process and (SYSTEM_DATA / DATABASE).exists() and all(one["state"] in ("left", "removed") for one in peers):
+        if process and (SYSTEM_DATA / DATABASE).exists() and all(one["state"] in GONE for one in peers):
             return _advice(f"{_disconnection()}kill {process} && {DELETE}")
     return ""
 
