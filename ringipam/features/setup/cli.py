@@ -60,6 +60,12 @@ def add_commands(commands: Commands) -> None:
             type=checked(lambda name: check_name("a host's name", name)),
         ),
         argument(
+            "--advertise",
+            "HOST[:PORT]",
+            "where other hosts reach this host, such as the public address that a cloud maps to it; can be given later",
+            type=checked(peer_endpoint),
+        ),
+        argument(
             "--exclude",
             "ADDRESS|CIDR",
             "never allocated, but can be claimed; can be repeated. Give the same on every host",

@@ -29,7 +29,7 @@ from ringipam.kernel.addresses import IP_FREEBIND, LOOPBACK, delete_address
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import parse_address
 from ringipam.model.cni_files import CONF_DIR, CONFLIST, SUFFIXES
-from ringipam.model.config import DNS_ADDRESS, SYSTEM_SOCKET, Config, additions, read_settings
+from ringipam.model.config import DNS_ADDRESS, SYSTEM_SOCKET, Config, additions, peer_endpoint, read_settings
 from ringipam.model.lease import CONTAINER, Lease
 from ringipam.terminal.programs import find_program
 from ringipam.terminal.unit import program
@@ -37,6 +37,7 @@ from ringipam.terminal.unit import program
 HEADER = f"# Written by `ringipam setup`, and removed by `uninstall`. Make your changes in {CONFIG}.\n"
 DOCKER_SETTINGS, PAGE_SETTINGS = additions(CONFIG) / "docker.toml", additions(CONFIG) / "page.toml"
 DNS_SETTINGS, PODMAN_SETTINGS = additions(CONFIG) / "dns.toml", additions(CONFIG) / "podman.toml"
+ADVERTISE_SETTINGS = additions(CONFIG) / "advertise.toml"
 BRIDGE_COPY = Path("/etc/docker/daemon.json.before-ringipam")
 """It exists while the default bridge is connected."""
 BRIDGE_QUESTION = "Give a plain `docker run` an address of the cluster, and names (you will have to restart Docker)"
@@ -73,6 +74,8 @@ class Connections:
         self._has_chosen_dns: bool = options.dns
         """In this run. Then the answer to what DNS needs is yes by default."""
         self._has_declined_api = False
+        if options.advertise is not None:
+            self._advertise(peer_endpoint(options.advertise))
         has_docker = find_program("dockerd") is not None
         if has_docker and not options.no_docker:
             self._docker()
@@ -98,6 +101,18 @@ class Connections:
     def _write_settings(self, path: Path, settings: Mapping[str, object]) -> None:
         self._record.restart_is_due = True
         self._record.write(path, (HEADER + tomli_w.dumps(settings)).encode())
+
+    def _advertise(self, endpoint: str) -> None:
+        """The need for it often shows only later, when a host of another site joins."""
+        if own := self._own.get("advertise"):
+            if peer_endpoint(str(own)) != endpoint:
+                raise RequestError(f"{CONFIG} sets advertise = {own}: change it there, and reload the daemon")
+            return
+        settings = {"advertise": endpoint}
+        if not ADVERTISE_SETTINGS.exists() or read_settings(ADVERTISE_SETTINGS, Config) != settings:
+            self.change_the_daemon = True
+            write = partial(self._write_settings, ADVERTISE_SETTINGS, settings)
+            self.before_the_start.append(Step(f"advertise {endpoint}: write {ADVERTISE_SETTINGS}", write))
 
     # ── Docker ───────────────────────────────────────────────────────────────────────────────────
 

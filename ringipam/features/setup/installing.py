@@ -30,9 +30,18 @@ from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step, alone_
 from ringipam.features.setup.roles import Role, listed
 from ringipam.features.setup.survey import Survey
 from ringipam.model.address import Cidr, parse_range
-from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET, Config, load_config, peer_endpoint
+from ringipam.model.config import (
+    DATABASE,
+    SYSTEM_DATA,
+    SYSTEM_SOCKET,
+    Config,
+    format_endpoint,
+    load_config,
+    parse_endpoint,
+    peer_endpoint,
+)
 from ringipam.model.lease import SETUP, Lease, with_helpers
-from ringipam.model.text import read_bytes
+from ringipam.model.text import read_bytes, typed
 from ringipam.node.store.files import replace_file
 from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes
@@ -185,10 +194,10 @@ class _Setup:
             )
         greetings.listen().close()
         name, kept = self._data()
-        peers = _others(options.peers)
+        peers = _others(options.peers, options.advertise)
         if dialogue.can_ask and not options.peers and not kept:
             question = "Other hosts, by name or address (none if this is the first host)"
-            peers = dialogue.ask(question, lambda text: _others(text.replace(",", " ").split()))
+            peers = dialogue.ask(question, lambda text: _others(text.replace(",", " ").split(), options.advertise))
         if options.peers and not (peers or kept or options.iprange):  # as with /etc/hosts of a cloned machine
             raise RequestError(
                 f"{', '.join(options.peers)} is this host: to join a ring, give the address of another host. To begin a"
@@ -304,7 +313,7 @@ class _Setup:
         if not (self._is_running or (SYSTEM_DATA / DATABASE).exists()) and _begins_alone(config):
             self._check_first_start()
             self._dialogue.say(PLANS["first"].format(listed(config.ranges)))
-        survey = Survey(self._dialogue, replace(config, peers=tuple(_others(config.peers))), None)
+        survey = Survey(self._dialogue, replace(config, peers=tuple(_others(config.peers, config.advertise))), None)
         survey.check_others()
         if not (self._is_running or config.peers or config.init or config.listen or (SYSTEM_DATA / DATABASE).exists()):
             survey.hear_callers(can_join=True)
@@ -335,7 +344,8 @@ class _Setup:
             ranges += self._ranges_of_the_ring()
         if ranges and not {*map(parse_range, options.iprange)} <= {*ranges}:
             yield f"the range {listed([*dict.fromkeys(ranges)])}"
-        if not {*_others(options.peers)} <= {*map(peer_endpoint, config.peers)}:
+        named = _others(options.peers, options.advertise or config.advertise)
+        if not {*named} <= {*map(peer_endpoint, config.peers)}:
             yield f"the peers {', '.join(config.peers)}" if config.peers else "no peers"
         if options.name not in (None, config.name):
             yield f"the name {config.name}"
@@ -388,9 +398,11 @@ def _stored() -> Stored:
     return found.stored
 
 
-def _others(peers: Sequence[str]) -> list[str]:
+def _others(peers: Sequence[str], advertised: str | None) -> list[str]:
     """Return the endpoints without this host's own, so that a script can give the same list to all hosts."""
-    return [peer for peer in dict.fromkeys(map(peer_endpoint, peers)) if not checks.is_this_host(peer)]
+    own = format_endpoint(*parse_endpoint(typed(advertised))) if advertised else None
+    endpoints = dict.fromkeys(map(peer_endpoint, peers))
+    return [peer for peer in endpoints if peer != own and not checks.is_this_host(peer)]
 
 
 def _check_password(given: bytes | None, there: bytes, path: Path) -> None:

@@ -14,6 +14,10 @@ from installations import ENVIRONMENT, PYTHON, Installation, result
 from lab import Lab
 
 from ringipam.features import FEATURES
+from ringipam.features.setup import greetings
+from ringipam.kernel.namespaces import inside
+from ringipam.model.config import Config
+from ringipam.node import tls
 
 LACKING = [name for name in ("useradd", "gpasswd", "setpriv", "curl", "dnsmasq", "dig") if not shutil.which(name)]
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -66,6 +70,27 @@ def test_docker_gets_the_driver_and_the_daemon_gets_dockers_api_only_if_asked(ho
     host.json("uninstall", "--delete-data")
     assert ours(host) == []
     assert host.shell("id -nG ringipam; ls -d /etc/docker 2>/dev/null || true") == "ringipam\n"
+
+
+def test_a_host_advertises_the_given_address_and_does_not_take_it_for_another_host(
+    lab: Lab, host: Installation, tmp_path: Path
+) -> None:
+    def advertised() -> str:
+        contexts = tls.contexts(
+            Config(password_file=host.root / "etc/ringipam/password", data_dir=tmp_path, init="observer")
+        )
+        return inside(lab.hosts[1].namespace, lambda: greetings.ask(host.address, contexts)).hello.address
+
+    setup = ("setup", "--iprange", "10.9.0.0/16", "--advertise", "203.0.113.11", "203.0.113.11")
+    assert host.json(*setup)["hosts"] == []
+    assert advertised() == "203.0.113.11:6783"
+    assert not host.json(*setup)["changed"]
+
+    host.json("setup", "--advertise", "203.0.113.12:7000")
+    assert advertised() == "203.0.113.12:7000"
+
+    host.shell(f"echo 'advertise = \"203.0.113.13\"' >> /{CONFIG}")
+    assert "sets advertise = 203.0.113.13" in host.refuses("setup", "--advertise", "203.0.113.12")
 
 
 def test_settings_of_the_operator_for_docker_hold(host: Installation) -> None:

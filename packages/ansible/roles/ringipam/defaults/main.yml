@@ -3,6 +3,7 @@
 ringipam_group: ringipam
 ringipam_package: ""
 ringipam_name: ""
+ringipam_advertise: ""
 ringipam_exclude: []
 ringipam_subnet: ""
 ringipam_on_restart: ""

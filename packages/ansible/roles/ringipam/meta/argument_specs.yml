@@ -33,6 +33,12 @@ argument_specs:
         description: The name of this host in the ring. Without it, that is its host name.
         type: str
         default: ""
+      ringipam_advertise:
+        description:
+          - The C(HOST) or C(HOST:PORT) that this host announces to the ring, such as the public address that a cloud maps to it.
+          - Set it in the inventory. An empty text does not undo an earlier value.
+        type: str
+        default: ""
       ringipam_exclude:
         description: Addresses and CIDRs that are never allocated, but can be claimed.
         type: list

@@ -17,6 +17,7 @@ ringipam_options: >-
     ['--timeout=' ~ ringipam_timeout]
     + ([ringipam_exclude] | flatten | map('regex_replace', '^', '--exclude=') | list)
     + (['--name=' ~ ringipam_name] if ringipam_name else [])
+    + (['--advertise=' ~ ringipam_advertise] if ringipam_advertise else [])
     + (['--subnet=' ~ ringipam_subnet] if ringipam_subnet else [])
     + (['--on-restart=' ~ ringipam_on_restart] if ringipam_on_restart else [])
     + ([] if ringipam_docker | bool else ['--no-docker'])
