@@ -18,12 +18,12 @@ import json
 import os
 import re
 import shutil
-import subprocess
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import takewhile
 
 from ringipam.kernel.opening import Opening
+from ringipam.kernel.programs import output_of
 from ringipam.model.address import Cidr
 
 PREFIX = "RINGIPAM-"
@@ -299,11 +299,3 @@ def _insertion(call: str, place: int, *, is_last: bool) -> str:
 
 def _target(rule: str) -> str:
     return rule.rpartition(" -j ")[2]
-
-
-def output_of(*command: str, text: str = "") -> str:
-    """Run a program with this input. Raises OSError if it fails."""
-    done = subprocess.run(command, input=text, capture_output=True, text=True, errors="replace")
-    if done.returncode:
-        raise OSError(f"{command[0]}: {' '.join(done.stderr.split())}")
-    return done.stdout

@@ -24,9 +24,10 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from ringipam.kernel import firewalld
-from ringipam.kernel.firewall import CONNECTED, HOOKS, NEIGHBOURS, ROUTED, output_of
+from ringipam.kernel.firewall import CONNECTED, HOOKS, NEIGHBOURS, ROUTED
 from ringipam.kernel.netlink import DUMP, Netlink, attributes
 from ringipam.kernel.opening import Opening
+from ringipam.kernel.programs import output_of
 from ringipam.kernel.verdicts import accepts
 from ringipam.model.address import Cidr, address_text
 

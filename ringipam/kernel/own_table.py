@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
-from ringipam.kernel.firewall import output_of
 from ringipam.kernel.nftables import MARK, own_tables
+from ringipam.kernel.programs import output_of
 
 
 class OwnTable:

@@ -11,7 +11,6 @@ import re
 import shutil
 import socket
 import struct
-import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -19,6 +18,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
+from ringipam.kernel import programs
 from ringipam.kernel.links import add_link, link_name, links, remove_link
 from ringipam.kernel.netlink import (
     DUMP,
@@ -131,13 +131,11 @@ def create(netlink: Netlink, name: str) -> None:
     if not os.access("/dev/net/tun", os.R_OK | os.W_OK):
         raise OSError(f"{PROGRAM} may not open /dev/net/tun: run `ringipam setup --tunnels` to allow that")
     try:  # it goes into the background when the interface and the socket are there
-        done = subprocess.run(
-            [program, name], input=b"", capture_output=True, cwd="/", env={}, timeout=WAIT_S, start_new_session=True
-        )
-    except subprocess.TimeoutExpired:
+        ended = programs.run([program, name], timeout_s=WAIT_S, variables={})
+    except TimeoutError:
         raise OSError(f"{PROGRAM} does not start") from None
-    if done.returncode:
-        said = (done.stderr + done.stdout).decode(errors="replace").strip().rpartition("\n")[2]
+    if ended.status:
+        said = (ended.errors + ended.output).strip().rpartition("\n")[2]
         raise OSError(f"{PROGRAM} does not start: {said}")
 
 

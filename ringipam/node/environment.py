@@ -8,8 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol, TypeVar, TypeVarTuple
 
-import trio
-
+from ringipam.kernel.workers import in_worker
 from ringipam.node.boot_id import boot_id
 from ringipam.node.clock import suspended_s
 from ringipam.node.store.store import Store
@@ -35,7 +34,7 @@ class Environment:
     """Seconds since 1970."""
     suspended_s: Callable[[], float] = suspended_s
     random_bits: Callable[[int], int] = secrets.randbits
-    in_thread: InThread = trio.to_thread.run_sync
+    in_thread: InThread = in_worker
     boot_id: Callable[[], str] = boot_id
     store_type: type[Store] = Store
     writer_type: Callable[[Store], Writer] = Writer

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Sequence
 import trio
 
 from ringipam.kernel.addresses import addresses_behind_veths
+from ringipam.kernel.workers import in_worker
 from ringipam.model.lease import Lease
 from ringipam.runtimes.engine import addresses_in_containers
 from ringipam.runtimes.search import SharedSearch
@@ -27,7 +28,7 @@ class RuntimeLeases:
         self.asker = asker
         self._via = via
         self._addresses = SharedSearch(addresses_in_containers)
-        self._veths = SharedSearch(lambda: trio.to_thread.run_sync(addresses_behind_veths))
+        self._veths = SharedSearch(lambda: in_worker(addresses_behind_veths))
         self._can_search = True
         self._kept_for: dict[str, str] = {}
         """Number of a lease → the process or namespace for which it was kept, so that the log says that once."""

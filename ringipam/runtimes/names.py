@@ -13,6 +13,7 @@ from pathlib import Path
 import trio
 
 from ringipam.kernel.addresses import addresses_behind_veths
+from ringipam.kernel.workers import in_worker
 from ringipam.model.endpoint import Endpoint
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.engine import Engine, Running
@@ -99,6 +100,6 @@ class ContainerNames:
 async def _still_running(known: Mapping[Running, Names]) -> dict[Running, Names]:
     """Containers can outlive their engine, so the kernel is asked."""
     with suppress(OSError):
-        there = await trio.to_thread.run_sync(addresses_behind_veths) if known else set()
+        there = await in_worker(addresses_behind_veths) if known else set()
         return {one: names for one, names in known.items() if one.addresses & there}
     return dict(known)

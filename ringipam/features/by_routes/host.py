@@ -51,6 +51,7 @@ from ringipam.host import Host
 from ringipam.host.keyedlock import KeyedLock
 from ringipam.host.upkeep import PlanReader, answer_to, running
 from ringipam.kernel.routes import may_change_routes
+from ringipam.kernel.workers import in_worker
 from ringipam.model.address import Range
 from ringipam.model.counts import count_text
 from ringipam.model.lease import STATIC, TICKET, Lease, lasting_class
@@ -112,7 +113,7 @@ class ByRoutesAsker:
             case Why():
                 return await _with_routes(await answer_to(self._asker, verb), verb.address)
             case Apply() if verb.plan.group:
-                taken = await trio.to_thread.run_sync(routed, _virtual(verb.plan))  # a table can be large
+                taken = await in_worker(routed, _virtual(verb.plan))  # a table can be large
                 verb = replace(verb, routed=taken)
             case CheckGateway(is_taken=False) if self.holdings.is_able:
                 verb = replace(verb, has_ticket=encoded(verb.address) in self.holdings.table.numbers())
@@ -326,7 +327,7 @@ class ByRoutesAsker:
 async def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:
     """Add to an answer of `why` that a route leads to just this address, as to a container of a host without a ring."""
     is_known = found.range is not None or found.leases or found.used_by
-    if is_known or not await trio.to_thread.run_sync(is_routed, address):
+    if is_known or not await in_worker(is_routed, address):
         return found
     return replace(found, used_by="whatever its route leads to", free="it is not issued while a route leads there")
 

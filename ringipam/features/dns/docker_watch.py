@@ -14,6 +14,7 @@ from ringipam.features.dns.dockerd import CONFIG, HOLDER, NO_API, NONE, Settings
 from ringipam.features.dns.resolvers import NameServer, name_servers
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to
+from ringipam.kernel.workers import in_worker
 from ringipam.model.address import Cidr
 from ringipam.node.clock import next_round_s
 
@@ -61,7 +62,7 @@ class DockerWatch:
             networks: list[docker_networks.Network] | None = []
             if asks_us and config.docker_api != NONE:
                 read = docker_networks.networks_at
-                networks = await trio.to_thread.run_sync(read, config.docker_api, abandon_on_cancel=True)
+                networks = await in_worker(read, config.docker_api, abandon_on_cancel=True)
             if networks is not None:
                 self._subnets = [subnet for network in networks for subnet in network.subnets]
                 self._cut_off = docker_networks.cut_off(networks)

@@ -18,7 +18,7 @@ RESOLVED = Path("/run/systemd/resolve/resolv.conf")
 """Has the servers behind systemd-resolved."""
 STUB, PROXY = "127.0.0.53", "127.0.0.54"
 """Both of systemd-resolved. The second passes questions and answers on as they are."""
-UDP_SOCKETS = Path("/proc/self/net/udp")
+UDP_SOCKETS = Path("/proc/thread-self/net/udp")
 PORT = 53
 SERVERS_MAX = 3
 """As in the C library."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import io
+import os
 import shutil
 import signal
 import subprocess
@@ -23,6 +25,7 @@ from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.links import is_running, link_name
+from ringipam.kernel.workers import in_worker
 from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, to_address
 from ringipam.model.config import DHCP_NOTE, DHCP_OWN
 from ringipam.model.lease import network as network_of
@@ -64,7 +67,7 @@ class DhcpKeeper:
         """One in each network of this host in which it can serve."""
         self._config = ""
         """That of our own server, or "" if it does not run."""
-        self._process: trio.Process | None = None
+        self._process: subprocess.Popen[bytes] | None = None
         self._said = ""
         """The last reason that it has written."""
         self._problem = ""
@@ -241,17 +244,17 @@ class DhcpKeeper:
         file = self._hosts.directory / CONFIG
         file.write_text(config)
         options = f"--conf-file={file}", "--keep-in-foreground", "--log-facility=-"
-        self._process = await trio.lowlevel.open_process([program, *options], stderr=subprocess.PIPE)
+        self._process = await in_worker(lambda: subprocess.Popen([program, *options], stderr=subprocess.PIPE))
         self._config = config
         self._nursery.start_soon(self._listen, self._process)
         self._nursery.start_soon(self._forget_leases, self._process)
 
-    async def _forget_leases(self, process: trio.Process) -> None:
+    async def _forget_leases(self, process: subprocess.Popen[bytes]) -> None:
         """Let our server forget its leases, as the entries are enough for machines that renew theirs.
 
         For each new file, dnsmasq looks for the entry of each lease. With 10,000 of both it would take a second.
         """
-        while process.returncode is None:
+        while process.poll() is None:
             with suppress(OSError, ValueError, RequestError):  # there are none yet, or dnsmasq is writing them
                 for line in self._leases.read_text().splitlines():
                     _, mac, text, *_ = line.split(" ")
@@ -259,21 +262,25 @@ class DhcpKeeper:
                         relay.release(parse_address(text), mac)
             await trio.sleep(FORGET_S)
 
-    async def _listen(self, process: trio.Process) -> None:
+    async def _listen(self, process: subprocess.Popen[bytes]) -> None:
         """Read what our server writes. Only the last reason is of interest, if it ends."""
         assert process.stderr is not None
-        async for said in process.stderr:
-            for line in said.decode(errors="replace").splitlines():
-                if line and not line.endswith(FAILED):
-                    self._said = line.split(": ", 1)[-1]  # without the process id, which differs with each attempt
-        await process.wait()
+        with process.stderr:
+            while True:
+                await trio.lowlevel.wait_readable(process.stderr)
+                said = os.read(process.stderr.fileno(), io.DEFAULT_BUFFER_SIZE)
+                if not said:
+                    return
+                for line in said.decode(errors="replace").splitlines():
+                    if line and not line.endswith(FAILED):
+                        self._said = line.split(": ", 1)[-1]  # without the process id, which differs with each attempt
 
     async def _stop(self) -> None:
         process, self._process, self._config = self._process, None, ""
         if process is not None:
             process.kill()  # it may hang, and has nothing to save
             with trio.CancelScope(shield=True):
-                await process.wait()
+                await in_worker(process.wait)
 
 
 def _pools_in(network: Cidr, pools: Mapping[str, Pool]) -> list[Pool]:

@@ -39,6 +39,7 @@ from ringipam.host.upkeep import Problems, answer_to, running
 from ringipam.kernel import nftables
 from ringipam.kernel.netlink import Changes
 from ringipam.kernel.own_table import OwnTable, is_accepted
+from ringipam.kernel.workers import in_worker
 from ringipam.model.config import Config, parse_endpoint
 from ringipam.model.lease import Lease
 from ringipam.model.names import TAGS_MAX
@@ -100,7 +101,7 @@ class FilterKeeper:
 
     async def start(self) -> None:
         if self._host.node.may_hold(lambda peer: bool(self._current(peer.shared))):
-            listed = await trio.to_thread.run_sync(self._table.listed)
+            listed = await in_worker(self._table.listed)
             self._former_hosts = hosts_in(listed or "")
             with trio.move_on_after(START_S):
                 while self._host.routing is None:
@@ -131,7 +132,7 @@ class FilterKeeper:
             found = await answer_to(self._host.node, FindFilter())
             chain = self._filter(found, self._host.routing or Routing()).chain()
             if not self._table.is_known_empty or chain:
-                await trio.to_thread.run_sync(self._table.keep, chain)
+                await in_worker(self._table.keep, chain)
             self._written = found.networks
             self.bridges.follow(found.networks)
             self._has_written.set()

@@ -16,6 +16,7 @@ from ringipam.features.nodes.apiserver import TIMEOUT_S, ApiServer, ApiServerErr
 from ringipam.features.nodes.requests import AreNodesWanted, DeclareNode, DialNodes, JudgeNodes
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
+from ringipam.kernel.workers import in_worker
 from ringipam.model.config import format_endpoint, parse_endpoint
 
 T = TypeVar("T")
@@ -105,5 +106,5 @@ class _Nodes:
 
 async def _in_thread(call: Callable[[], T]) -> T:
     with trio.move_on_after(3 * TIMEOUT_S):  # the timeout of a socket begins anew with each byte
-        return await trio.to_thread.run_sync(call, abandon_on_cancel=True)
+        return await in_worker(call, abandon_on_cancel=True)
     raise ApiServerError("timed out")

@@ -15,13 +15,14 @@ from ringipam.kernel import firewall, nftables
 from ringipam.kernel.netlink import Changes
 from ringipam.kernel.opening import Opening
 from ringipam.kernel.own_table import OwnTable, members
+from ringipam.kernel.workers import in_worker
 
 LOOK_S = 5.0
 """How often the rules of iptables-legacy are checked, and how soon an error is tried again."""
 IDLE_SHARE = 4
 """If nftables change all the time, the pause between two looks is this many times as long as a look."""
 
-in_thread = partial(trio.to_thread.run_sync, abandon_on_cancel=True)
+in_thread = partial(in_worker, abandon_on_cancel=True)
 
 
 class Iptables:

@@ -36,6 +36,7 @@ from ringipam.kernel import wireguard
 from ringipam.kernel.links import bring_up, link_named, remove_link
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import BACKSTOP, delete_route, routes
+from ringipam.kernel.workers import in_worker
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.config import against_tunnels, parse_endpoint
 from ringipam.model.names import names_text
@@ -151,11 +152,11 @@ class TunnelKeeper:
             if not wanted.is_known:
                 return
             if wanted.switch and self._has_routes:
-                await trio.to_thread.run_sync(self._keep_interface, is_due)
+                await in_worker(self._keep_interface, is_due)
             else:
                 with self._problems.reporting("tunnel"):
                     had_one = not self._has_routes and await self._addresses.are_leased()
-                    await trio.to_thread.run_sync(self.remove, had_one)
+                    await in_worker(self.remove, had_one)
                     self._is_clean = not self._wanted.switch or not self._has_routes
                     self._leasing.cancel()
             if self.index != index:

@@ -5,9 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import signal
 import ssl
-import subprocess
 from collections import deque
 from collections.abc import Mapping
 from urllib.parse import urlsplit
@@ -15,6 +13,8 @@ from urllib.parse import urlsplit
 import trio
 
 from ringipam.host.upkeep import logger
+from ringipam.kernel import running
+from ringipam.kernel.programs import how_it_ended
 from ringipam.model.health import Check, Event, Hooks
 from ringipam.model.processes import cause_of, lacking, needs_of
 
@@ -30,11 +30,11 @@ OUTPUT_GRACE_S = 0.1
 
 
 class Commands:
-    """The commands in the configuration of this host. They run without a shell, and have no input."""
+    """The commands in the configuration of this host. No shell interprets them, and they have no input."""
 
     def __init__(self, lines: Mapping[str, str]) -> None:
         self.lines = lines
-        self._stuck: dict[str, trio.Process] = {}
+        self._stuck: dict[str, running.Running] = {}
         """Processes that did not end when they were killed, as they wait for a disk."""
 
     async def run(self, name: str, timeout_s: float, variables: Mapping[str, str]) -> str:
@@ -44,48 +44,41 @@ class Commands:
         """
         if name not in self.lines:
             return f"this host has no command {name}: add it to [commands] in its configuration"
-        if name in self._stuck and self._stuck[name].returncode is None:
-            return f"the command {name} hangs and cannot be killed: see process {self._stuck[name].pid}"
+        if name in self._stuck:
+            if self._stuck[name].poll() is None:
+                return f"the command {name} hangs and cannot be killed: see process {self._stuck[name].pid}"
+            self._stuck.pop(name).close()
         try:
-            process = await trio.lowlevel.open_process(
-                shlex.split(self.lines[name]),
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                start_new_session=True,
-                env=os.environ | variables,
-            )
+            process = await running.start(shlex.split(self.lines[name]), os.environ | variables)
         except (OSError, ValueError) as error:
             return f"the command {name} cannot run: {error}"
-        assert process.stdout is not None
         said = bytearray()
         try:
             with trio.move_on_after(timeout_s):
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(_read_end, process.stdout, said)
+                    nursery.start_soon(_read_end, process, said)
                     await process.wait()
                     nursery.cancel_scope.deadline = trio.current_time() + OUTPUT_GRACE_S
-            status = process.returncode
+            status = process.poll()
         finally:
-            if process.returncode is None:
-                os.killpg(process.pid, signal.SIGKILL)
-                with trio.move_on_after(KILLED_S, shield=True):
-                    await process.wait()
-                if process.returncode is None:
-                    self._stuck[name] = process
-            await trio.aclose_forcefully(process.stdout)
+            if process.poll() is None:
+                await process.kill(KILLED_S)
+            if process.poll() is None:
+                self._stuck[name] = process
+            else:
+                process.close()
         if status is None:
             return f"the command {name} took longer than {timeout_s:g} s"
         if not status:
             return ""
         needs = await trio.to_thread.run_sync(needs_of, self.lines[name], abandon_on_cancel=True)
         cause = f", as {cause_of(lacks)}" if needs and (lacks := lacking(needs)) else ""
-        return f"the command {name} exited with status {status}{cause}: {_one_line(said) or 'no output'}"
+        return f"the command {name} {how_it_ended(status)}{cause}: {_one_line(said) or 'no output'}"
 
 
-async def _read_end(output: trio.abc.ReceiveStream, said: bytearray) -> None:
+async def _read_end(process: running.Running, said: bytearray) -> None:
     """Read all output, and keep its end."""
-    async for part in output:
+    while part := await process.read():
         said += part
         del said[:-OUTPUT_CHARS_MAX]
 

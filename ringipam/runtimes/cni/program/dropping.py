@@ -16,7 +16,8 @@ from pathlib import Path
 
 from ringipam.errors import RequestError
 from ringipam.kernel import nftables
-from ringipam.kernel.firewall import INSTALLED, PREFIX, PROGRAMS, WAIT, output_of
+from ringipam.kernel.firewall import INSTALLED, PREFIX, PROGRAMS, WAIT
+from ringipam.kernel.programs import output_of
 from ringipam.model.address import Cidr, parse_cidr
 
 STUCK = "containers do not reach the outside"

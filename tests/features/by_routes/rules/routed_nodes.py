@@ -82,8 +82,8 @@ def run_ip(*commands: str) -> None:
 def in_own_network(play: Callable[[], Awaitable[None]]) -> None:
     """Run a function in a network namespace that ends with it."""
 
-    async def in_this_thread(function: Callable[..., object], *arguments: object) -> object:
-        """Trio would reuse the idle thread of an earlier test, which is in another namespace."""
+    async def in_this_thread(function: Callable[..., object], *arguments: object, **_: object) -> object:
+        """The clock would jump while a thread works."""
         await trio.lowlevel.checkpoint()
         return function(*arguments)
 
