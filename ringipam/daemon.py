@@ -18,6 +18,7 @@ from ringipam.core.durable import Stored
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.host import Host, open_network
 from ringipam.host.journal import WINDOW_S, Journal, open_journal
+from ringipam.host.next_start import NextStart
 from ringipam.host.sdnotify import is_wanted, notify, watchdog_s
 from ringipam.host.upkeep import logger, running
 from ringipam.kernel import advertisements
@@ -65,8 +66,10 @@ class DaemonStore(Store):
 ENVIRONMENT = Environment(store_type=DaemonStore)
 
 
-def run(config: Config, reload: Callable[[], Config]) -> int:
+def run(config: Config, reload: Callable[[], Config], file: Path | None = None) -> int:
     """Run until SIGTERM or SIGINT, and return the exit status. SIGHUP reads the configuration again with `reload`.
+
+    `file` is the configuration file that `reload` reads.
 
     If the daemon cannot start or cannot continue, it raises RingIpamError if people read its log. Otherwise it logs the
     reason.
@@ -79,7 +82,7 @@ def run(config: Config, reload: Callable[[], Config]) -> int:
         logger.info("--iprange %s means %s", text, parse_range(text))
     failure: RingIpamError | None = None
     try:
-        trio.run(_serve, config, reload, journal)
+        trio.run(_serve, config, reload, file, journal)
     except* RingIpamError as group:
         failure = _first(group)
     journal.write_summaries(all_of_them=True)
@@ -125,7 +128,7 @@ def _with_routes(config: Config) -> Config:
     return replace(config, routes="off")
 
 
-async def _serve(config: Config, reload: Callable[[], Config], journal: Journal) -> None:
+async def _serve(config: Config, reload: Callable[[], Config], file: Path | None, journal: Journal) -> None:
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGHUP) as signals:
         async with (
             open_node(config, ENVIRONMENT, features=features.rules()) as node,
@@ -138,6 +141,7 @@ async def _serve(config: Config, reload: Callable[[], Config], journal: Journal)
             gc.freeze()  # otherwise a collection over 100,000 leases would block all requests for 60 ms
             gc.enable()
             node.warning_sources += [watcher.notices, docker_notices, partial(_router_warnings, node)]
+            host.warn_by(NextStart(node, file, lambda: _for_this_host(reload())).warnings)
             await _announce_node(config, node, journal)
             notify("READY=1", await _state(node))
             async with running(partial(_tell_left_out, journal)) as nursery:

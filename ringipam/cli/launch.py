@@ -166,11 +166,12 @@ def _launch(options: Namespace) -> int:
     settings = vars(options)
     del settings["run"], settings["wrong_usage"]
     path = settings.pop("config", None)
+    file = None if path is None else Path(path)
     if not settings.get("peers"):
         settings.pop("peers", None)  # use those in the configuration file
 
     def load() -> Config:
-        return load_config(None if path is None else Path(path), settings, legacy.Config)
+        return load_config(file, settings, legacy.Config)
 
     try:
         config = load()
@@ -183,7 +184,7 @@ def _launch(options: Namespace) -> int:
     try:
         from ringipam.daemon import run
 
-        return run(config, load)
+        return run(config, load, file)
     finally:
         gc.enable()
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from daemons import until
 from ports import free_port
-from process import PROGRAM, Daemon
+from process import ALONE, PROGRAM, Daemon
 
 PLAN = """
 [pool.pods]
@@ -183,6 +183,45 @@ def test_sighup_reads_the_configuration_again_and_no_request_notices(daemon: Dae
         daemon.process.send_signal(signal.SIGHUP)
         _until_logged(daemon, "the configuration was not changed: a tag has")
         assert client.allocate("c2", pool="edge")
+
+
+def test_status_warns_while_the_configuration_would_stop_the_next_start(daemon: Daemon, tmp_path: Path) -> None:
+    config, addition = tmp_path / "ringipam.toml", tmp_path / "ringipam.toml.d/more.toml"
+    valid = 'name = "h1"\niprange = "10.32.0.0/12"\npeers = []\n'
+    config.write_text(valid)
+    places = ("--config", str(config), "--data-dir", str(daemon.data), "--socket", str(daemon.socket))
+    daemon.command = lambda: [*PROGRAM, "launch", *places, *ALONE, "--routes", "off"]
+    with daemon.start() as client:
+        client.prime()
+
+        def problems() -> str:
+            return "".join(text for text in client.status()["warnings"] if "would stop the next start" in text)
+
+        assert problems() == ""
+        for line, reason in (
+            ('peers = ["host2"]', "line 4"),
+            ("copys = 1", "did you mean `copies`"),
+            (f'password_file = "{tmp_path}/missing"', "missing: No such file"),
+            (f'http = "127.0.0.1:0"\nhttp_token_file = "{tmp_path}/missing"', "--http-token-file"),
+        ):
+            config.write_text(f"{valid}{line}\n")
+            assert reason in problems()
+        config.write_text(valid.replace("h1", "hl"))
+        assert "belongs to h1, not to hl" in problems()
+        config.write_text(valid.replace("10.32.0.0/12", "10.64.0.0/16"))
+        assert "the ring does not manage 10.64.0.0/16" in problems()
+        client.add_range("10.64.0.0/16")
+        assert problems() == ""
+        config.unlink()
+        assert "No such file" in problems()
+        config.write_text(f"{valid}copies = 1\n")
+        assert problems() == ""
+
+        addition.parent.mkdir()
+        addition.write_text("dns = yes\n")
+        assert str(addition) in problems()
+        addition.unlink()
+        assert problems() == ""
 
 
 def _until_logged(daemon: Daemon, text: str) -> None:

@@ -51,7 +51,7 @@ def _check_outcome(status: int, said: str, *, helped: bool) -> None:
         assert not said or helped, said
 
 
-def _would_run(config: Config, reload: Callable[[], Config]) -> int:
+def _would_run(config: Config, reload: Callable[[], Config], file: Path | None) -> int:
     """Derive everything from a configuration that is needed before a socket or a directory is opened."""
     parse_endpoint(config.listen_on)
     parse_init(config.init, config.peers)
