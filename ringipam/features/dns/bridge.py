@@ -6,7 +6,7 @@ Docker issues the addresses inside the block, and asks nobody. So the lease must
     disconnect:  write another `bip` ──▶ no interface has the block any more ──▶ release it
 
 Without `bip`, Docker takes the subnet that it had last, even if its bridge was deleted. So the key can go only
-once Docker has run with another subnet.
+once Docker has run with another subnet. `restore_file` is the first step of a disconnect alone, and needs no daemon.
 
 An interrupted command leaves at most a lease that Docker does not use, and either command can be repeated.
 """
@@ -41,9 +41,10 @@ from ringipam.kernel.links import index_of
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import Cidr, address_text, block_length, enclosing, family_of, parse_cidr, parse_interface
 from ringipam.model.closed import open_ranges
-from ringipam.model.config import DNS_ADDRESS, TIMEOUT_S, Config, parse_endpoint
+from ringipam.model.config import DNS_ADDRESS, SYSTEM_DATA, TIMEOUT_S, Config, parse_endpoint
 from ringipam.model.lease import BLOCK, RETURNED_BY, Lease, with_helpers
 from ringipam.node.store.files import replace_file, reporting
+from ringipam.node.store.inspection import inspect
 from ringipam.results import NamesDict
 from ringipam.terminal.arguments import confirm, require_yes
 from ringipam.terminal.output import print_answer, warn
@@ -55,6 +56,7 @@ OF_THE_BRIDGE = "bip", "bridge", "fixed-cidr", "default-gateway"
 """The settings with which an operator has chosen the addresses of the default bridge."""
 RESTART = "restart Docker, which stops its containers: systemctl restart docker"
 RESTART_LIVE = "stop all containers, as live-restore would keep the old bridge. Then: systemctl restart docker"
+KEEP_BIP = "keep bip there until Docker has started with it, or Docker returns to its old block"
 FORMER = "ringipam.former-bip"
 """The label of the lease with the address that the bridge had before."""
 
@@ -71,7 +73,7 @@ def connect(options: Namespace) -> None:
         if block is not None and not any(one.range.covers(block.range) for one in _ranges(daemon)):
             block = None
         leases = _leases(daemon)
-        is_leaving = bool(leases and copy_of(path).exists() and not block)  # a `disconnect-docker` is unfinished
+        is_leaving = bool(leases and not block)  # a `disconnect-docker` is unfinished
         is_ours = block or (is_leaving and before.get("bip") == _unused_bip(_ranges(daemon), leases))
         _check_free(path, before | {"bip": None} if is_ours else before, flags)
         # An interrupted command, or a Docker that has not let go, has left a lease.
@@ -183,7 +185,11 @@ def disconnect(options: Namespace) -> None:
         if not leases and not copy.exists():
             raise NotFoundError("Docker's default bridge is not connected", already_done=True)
         ours = [*(lease.block for lease in leases), *(_ranges(daemon) if copy.exists() else ())]
-        after, block = _without_our_server(daemon, before, read_settings(copy), read_note(path)), bridge_of(before)
+        served = daemon.dns_names(limit=1, own=True)
+        server = parse_endpoint(served["server"])[0] if served["server"] else DNS_ADDRESS
+        domain = served["domain"] or Config.dns_domain
+        after = _without_our_server(before, read_settings(copy), read_note(path), {server, domain})
+        block = bridge_of(before)
         former = _unused_bip(ours, leases)
         moves = block is None or any(one.range.intersect(block.range) for one in ours)
         if moves:
@@ -197,15 +203,61 @@ def disconnect(options: Namespace) -> None:
             if after != before:
                 _write(path, after, keeps_copy=False)
             released = [_release(daemon, lease, has_moved_now=moves) for lease in leases]
-            with reporting(f"cannot remove {copy}"):
-                copy.unlink(missing_ok=True)
-                NOTE.unlink(missing_ok=True)
+            _forget_connection(path)
     is_changed = after != before and not options.dry_run
     steps = [f"wrote {path}"] * is_changed + [f"released {one}" for one in released]
     if is_changed and "bip" in after and after["bip"] == former:
-        steps.append("keep bip there until Docker has started with it, or Docker returns to its old block")
+        steps.append(KEEP_BIP)
     result = {"file": str(path), "changed": is_changed or bool(released), "released": released}
     print_answer(options, result, *(steps or ["nothing was changed"]))
+
+
+def restore_file(options: Namespace) -> None:
+    """Give Docker its former name servers and another `bip`. The block stays leased, as Docker may still use it."""
+    _require_root("disconnect-docker")
+    if (note := read_note()) is None:
+        raise NotFoundError("Docker's default bridge is not connected", already_done=True)
+    path = Path(note.file)
+    before = read_settings(path)
+    ours = {DNS_ADDRESS, Config.dns_domain, *note.copied}  # the note has the values of --dns-listen and --dns-domain
+    after = _without_our_server(before, read_settings(copy_of(path)), note, ours)
+    block = bridge_of(before)
+    ranges, leases = _known_ranges_and_leases(options.socket)
+    if block is not None and not ranges:  # nothing shows that the block is not the cluster's
+        ranges = [block]
+    taken = [*ranges, *(lease.block for lease in leases)]
+    if block is None or any(cidr.range.intersect(block.range) for cidr in taken):
+        after["bip"] = _unused_bip(taken, leases)
+    if after != before:
+        _confirm(options, path, before, after)
+    if options.dry_run:
+        print_answer(
+            options, {"file": str(path), "changed": False, "released": [], "next": None}, "nothing was changed"
+        )
+        return
+    if after != before:
+        _write(path, after, keeps_copy=False)
+    _forget_connection(path)
+    step = RESTART_LIVE if after.get("live-restore") else RESTART
+    result = {"file": str(path), "changed": True, "released": [], "next": step}
+    print_answer(options, result, f"restored {path}", KEEP_BIP, f"next: {step}")
+
+
+def _known_ranges_and_leases(socket: str | None) -> tuple[list[Cidr], list[Lease]]:
+    """Return the ring's ranges and the bridge's leases, from the daemon or else from its data. Both may be gone."""
+    with suppress(RingIpamError), Client(_own_socket(socket)) as daemon:
+        return _ranges(daemon), _leases(daemon)
+    with suppress(RingIpamError):
+        stored = inspect(SYSTEM_DATA).stored
+        leases = [lease for lease in stored.leases.values() if lease.id == HOLDER and lease.class_ == BLOCK]
+        return list(stored.cidrs), leases
+    return [], []
+
+
+def _forget_connection(path: Path) -> None:
+    with reporting(f"cannot remove {copy_of(path)}"):
+        copy_of(path).unlink(missing_ok=True)
+        NOTE.unlink(missing_ok=True)
 
 
 def _bridge_address() -> str:
@@ -233,18 +285,17 @@ def _unused_bip(ours: list[Cidr], leases: list[Lease]) -> str:
     )
 
 
-def _without_our_server(daemon: Client, settings: Settings, former: Settings, note: Note | None) -> Settings:
-    """Return the settings with the former lists. What the operator has added since stays."""
-    found, after = daemon.dns_names(limit=1, own=True), dict(settings)
-    server = parse_endpoint(found["server"])[0] if found["server"] else DNS_ADDRESS
-    for key, ours, of_the_host in (
-        ("dns", server, [one.host for one in resolvers.of_the_host()]),
-        ("dns-search", found["domain"] or Config.dns_domain, resolvers.all_search_domains()),
+def _without_our_server(settings: Settings, former: Settings, note: Note | None, ours: set[str]) -> Settings:
+    """Return the settings with the former lists. `ours` has our server and domain. Later additions stay."""
+    after = dict(settings)
+    for key, of_the_host in (
+        ("dns", [server.host for server in resolvers.of_the_host()]),
+        ("dns-search", resolvers.all_search_domains()),
     ):
         earlier = [*(former.get(key) or ()), *(note.former if note and key == "dns" else ())]
-        if ours in (after.get(key) or ()):
-            copied = ours, *(note.copied if note else ()), *(() if former.get(key) else of_the_host)
-            after[key] = list(dict.fromkeys([*earlier, *(one for one in after[key] if one not in copied)]))
+        if ours.intersection(after.get(key) or ()):
+            copied = *ours, *(note.copied if note else ()), *(() if former.get(key) else of_the_host)
+            after[key] = list(dict.fromkeys([*earlier, *(entry for entry in after[key] if entry not in copied)]))
             if not after[key] and key not in former:
                 del after[key]
     return after
@@ -268,11 +319,20 @@ def _release(daemon: Client, lease: Lease, *, has_moved_now: bool) -> str:
 # ── the daemon ───────────────────────────────────────────────────────────────────────────────────
 
 
-def _daemon(options: Namespace, action: str) -> Client:
+def _require_root(action: str) -> None:
     if os.geteuid() != 0:
         raise RequestError(f"only root can do this: run `sudo ringipam dns {action}`")
-    if (path := daemon_address(options.socket).path) is None:
+
+
+def _own_socket(given: str | None) -> Path:
+    if (path := daemon_address(given).path) is None:
         raise RequestError("the block must be one of this host: give the unix socket of its daemon with --socket")
+    return Path(path)
+
+
+def _daemon(options: Namespace, action: str) -> Client:
+    _require_root(action)
+    path = _own_socket(options.socket)
     await_start(path, getattr(options, "timeout", None) or TIMEOUT_S)
     waits_for_daemon(partial(Client, path), HOLDER)
     return Client(path)

@@ -54,6 +54,7 @@ def add_commands(commands: Commands) -> None:
         "disconnect-docker",
         "undo that, and release the block",
         _disconnect,
+        flag("--keep-lease", "only restore Docker's file, which needs no daemon; a removal of the package does this"),
         IF_NEEDED,
         *usual,
         epilog=DISCONNECT,
@@ -94,6 +95,9 @@ def _connect(options: Namespace) -> None:
 
 
 def _disconnect(options: Namespace) -> None:
-    from ringipam.features.dns.bridge import disconnect
+    from ringipam.features.dns.bridge import disconnect, restore_file
 
-    disconnect(options)
+    if options.keep_lease:
+        restore_file(options)
+    else:
+        disconnect(options)
