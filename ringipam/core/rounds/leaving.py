@@ -11,7 +11,7 @@ Both sides of the protocol are here (docs/design/rounds.md, "Leaving and removal
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, islice
 
@@ -170,24 +170,8 @@ class Leaving(Part):
             raise RequestError("addresses are in doubt here: see `ringipam conflicts`, and resolve them first")
         check_not_lent(self.leases)
         self._check_lasting(verb)
-        leases = [lease for lease in self.leases if _is_used(lease)]
-        if leases and not verb.drop_leases and self._departure is None:
-            named = ", ".join(f"{holder_text(lease)} ({lease.address})" for lease in leases[:LEASES_NAMED])
-            more = f" and {len(leases) - LEASES_NAMED} more" if len(leases) > LEASES_NAMED else ""
-            if any(map(pod_of, leases)):
-                raise RequestError(
-                    f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more};"
-                    f" {PODS.format(name_of(self.me))}"
-                )
-            spare = next((f". For a spare address, {step}" for step in map(instead_of_release, leases) if step), "")
-            has_networks = any(lease.via and lease.class_ == BLOCK for lease in leases)
-            networks = ". First remove Docker's networks: each keeps an address of its block" if has_networks else ""
-            claims = next((CLAIMED.format(one.id) for one in leases if one.class_ == STATIC and not one.via), "")
-            raise RequestError(
-                f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}{networks}{claims}."
-                f" Stop each holder, and run `ringipam release ID`{spare}. If the holders are gone already, use"
-                " --drop-leases"
-            )
+        if not verb.drop_leases and self._departure is None:
+            check_no_holders(self.leases, name_of(self.me))
 
     def _check_recovered(self) -> None:
         """Raise an error if leases are lost, or may still come back (S27). Their addresses would go to heirs."""
@@ -392,6 +376,28 @@ class Leaving(Part):
         members = tuple(peer for peer in self.members.others() if peer != leaver)
         hashes = self.register.whole, self.shared.hash_of(BY_OPERATORS, leaver)
         self.effects.send(leaver, LeaveConfirmed(depart.number, tuple(seen[:SEGMENTS_MAX]), willing, members, *hashes))
+
+
+def check_no_holders(held: Iterable[Lease], host: str) -> None:
+    """Raise an error if something may need one of the leases of a host that is to leave."""
+    leases = [lease for lease in held if _is_used(lease)]
+    if not leases:
+        return
+    named = ", ".join(f"{holder_text(lease)} ({lease.address})" for lease in leases[:LEASES_NAMED])
+    more = f" and {len(leases) - LEASES_NAMED} more" if len(leases) > LEASES_NAMED else ""
+    if any(map(pod_of, leases)):
+        raise RequestError(
+            f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}; {PODS.format(host)}"
+        )
+    spare = next((f". For a spare address, {step}" for step in map(instead_of_release, leases) if step), "")
+    has_networks = any(lease.via and lease.class_ == BLOCK for lease in leases)
+    networks = ". First remove Docker's networks: each keeps an address of its block" if has_networks else ""
+    claims = next((CLAIMED.format(lease.id) for lease in leases if lease.class_ == STATIC and not lease.via), "")
+    raise RequestError(
+        f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}{networks}{claims}."
+        f" Stop each holder, and run `ringipam release ID`{spare}. If the holders are gone already, use"
+        " --drop-leases"
+    )
 
 
 def _is_used(lease: Lease) -> bool:

@@ -10,7 +10,6 @@ from functools import partial
 from pathlib import Path
 
 from ringipam import Client
-from ringipam.core.holders.release_rules import check_not_lent
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features import FEATURES
 from ringipam.features.setup import podman_api, routers, service, tunnels
@@ -27,6 +26,7 @@ from ringipam.features.setup.files import (
     digest,
     has_left,
 )
+from ringipam.features.setup.obstacles import Obstacles
 from ringipam.kernel.addresses import SPARE, present_addresses
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
@@ -57,8 +57,9 @@ def uninstall(options: Namespace) -> None:
             kept += [PASSWORD] if PASSWORD.exists() and "password" not in record.made and not stays else []
             kept += [SYSTEM_DATA] if SYSTEM_DATA.exists() and not options.delete_data else []
             leases = _known_leases()
-            check_not_lent(leases)
-            steps = [*_departure(options, dialogue)]
+            obstacles = Obstacles()
+            obstacles.look_for_blocks(leases)
+            steps = [*_departure(options, dialogue, obstacles)]
             leaves = any(step.text == LEAVE for step in steps)
             remaining = [] if leaves or options.drop_leases else leases
             steps += podman_api.closing(record)
@@ -92,10 +93,11 @@ def _known_leases() -> list[Lease]:
     return []
 
 
-def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
+def _departure(options: Namespace, dialogue: Dialogue, obstacles: Obstacles) -> Iterator[Step]:
     """Yield the steps that end this host's part in the ring. Raises RequestError if they would not be safe."""
     is_member = may_have_leases = (SYSTEM_DATA / DATABASE).exists()
     has_last_users, by_routes, managed = False, [], []
+    cannot_leave = ""
     if service.daemon_process() is not None:
         with Client(SYSTEM_SOCKET) as daemon:
             waits_for_daemon(partial(Client, SYSTEM_SOCKET))
@@ -115,17 +117,14 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         has_last_users = any(lease.class_ != GROUP and not _has_no_user(lease) for lease in last_known)
         is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
         if is_member and status["state"] == "fenced" and not options.no_leave:
-            raise RequestError(
-                f"a fenced host cannot leave, so mend that first, or give --no-leave: {status['reason']}"
-            )
+            cannot_leave = f"a fenced host cannot leave, so mend that first, or give --no-leave: {status['reason']}"
     elif is_member and not options.no_leave:
-        raise RequestError(
+        cannot_leave = (
             "the daemon is not running, so this host cannot leave its ring: start it with `ringipam setup`, or give"
             " --no-leave"
         )
     may_have_leases = may_have_leases or _has_routed_holders(managed)
-    question = "Leave the ring first, and give this host's ranges to the others"
-    leaves = is_member and not options.no_leave and (not dialogue.can_ask or dialogue.agrees(question, default=True))
+    leaves = is_member and not options.no_leave and _wants_to_leave(options, dialogue, obstacles, cannot_leave)
     if leaves:
         is_member = may_have_leases = False  # otherwise the step fails
         yield Step(LEAVE, partial(_leave, options))
@@ -133,15 +132,29 @@ def _departure(options: Namespace, dialogue: Dialogue) -> Iterator[Step]:
         yield Step("release the addresses that are unique by routes", partial(_release, by_routes))
     may_have_leases = may_have_leases and not options.drop_leases
     if options.delete_data and (may_have_leases or (has_last_users and not options.drop_leases)):
-        raise RequestError(
+        obstacles.add(
             f"containers, users, machines or devices may still use addresses that only {SYSTEM_DATA} knows of: once"
             " none does, give --drop-leases"
         )
+    obstacles.check()
     if not leaves:
         dialogue.warn(_what_stays(is_member=is_member))
     yield Step("stop the daemon", service.stop)
     if not (is_member or may_have_leases) and "routes" in FEATURES:
         yield Step("remove the routes and firewall rules of ringipam", partial(_remove_routes, dialogue))
+
+
+def _wants_to_leave(options: Namespace, dialogue: Dialogue, obstacles: Obstacles, cannot_leave: str) -> bool:
+    """Ask the user, and add what keeps this member from leaving to `obstacles`."""
+    if cannot_leave:
+        obstacles.add(cannot_leave)
+        return True
+    question = "Leave the ring first, and give this host's ranges to the others"
+    if dialogue.can_ask and not dialogue.agrees(question, default=True):
+        return False
+    with Client(SYSTEM_SOCKET) as daemon:
+        obstacles.look_before_leaving(daemon, drop_leases=options.drop_leases)
+    return True
 
 
 def _has_no_user(lease: Lease) -> bool:

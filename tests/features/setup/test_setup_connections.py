@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -223,3 +225,23 @@ def test_uninstall_is_refused_while_an_engine_has_a_block_also_without_a_daemon(
     assert "`give it up`" in host.refuses("uninstall", "--drop-leases")
     host.shell(f"kill {host.daemon()}; flock --timeout 60 /var/lib/ringipam true")
     assert "`give it up`" in host.refuses("uninstall", "--drop-leases", "--no-leave")
+
+
+@pytest.mark.feature("podman")
+def test_uninstall_names_all_obstacles_at_once(lab: Lab, host: Installation) -> None:
+    other = lab.hosts[1]
+    other.launch()
+    (host.root / "mnt/password").write_bytes(lab.password.read_bytes())
+    host.json("setup", "--password-file", "/mnt/password", other.address)
+    for holder in "web", "user:ann":
+        result(host.start("allocate", holder, "--json"))
+    result(host.start("allocate", "podman:web", "--block=24", "--label=ringipam.returned-by=give it up", "--json"))
+
+    error = host.refuses("uninstall", "--dry-run")
+    assert re.search(r"2 things are in the way: \(1\) .*`give it up`\. \(2\) 1 lease is held here: web ", error)
+    error = host.refuses("uninstall", "--no-leave", "--delete-data")
+    assert re.search(r"\(1\) .*`give it up`\. \(2\) .* give --drop-leases", error)
+
+    other.stop(signal.SIGKILL)
+    until("the other host is dead", lambda: host.status()["peers"]["dead"], 60)
+    assert "(3) every member must agree" in host.refuses("uninstall")
