@@ -16,7 +16,7 @@ def main() -> int:
     parser.add_argument("kind", choices=("wheels", "deb", "image", "ansible"))
     parser.add_argument("--arch", choices=MACHINES, help="the architecture (wheels: all; otherwise this machine's)")
     parser.add_argument("--out", type=Path, default=ROOT / "dist", metavar="DIR", help="where the files go (dist)")
-    parser.add_argument("--base", type=Path, metavar="DIR", help="image: a root file system to copy (a new one)")
+    parser.add_argument("--base", type=Path, metavar="DIR", help="image: a Debian 13 to copy (a new one)")
     parser.add_argument("--plugins", type=Path, metavar="DIR", help="image: has the standard CNI plugins (built anew)")
     options = parser.parse_args()
     os.umask(0o022)

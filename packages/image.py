@@ -11,18 +11,21 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from packages import system
-from packages.tools import ROOT, VERSION, progress, run, this_architecture
+from packages.tools import ROOT, VERSION, BuildError, progress, run, this_architecture
 
 NAME = f"localhost/ringipam:{VERSION}"
 """As in docs/examples/ringipam-daemonset.yaml."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+SUITE = "trixie"
+"""Debian 13, on whatever release the image is built. Debian 12's `nft` crashes beside named sets that 1.1.2 or later
+has written, as the `nft` of a node may."""
 PLUGINS = "usr/local/lib/cni"
 """Where the chart looks for the standard CNI plugins."""
 UNNEEDED = ("dev/*", "var/lib/apt/lists/*", "var/log/*", "usr/share/locale/*", "usr/share/man/*", "usr/share/info/*")
 
 
 def build(package: Path, out: Path, base: Path | None = None, plugins: Path | None = None) -> Path:
-    """Return an archive in the format of `docker save`. `base` is a result of `system.bootstrap`, and is copied.
+    """Return an archive in the format of `docker save`. `base`, from `system.bootstrap` for SUITE, is copied.
 
     `plugins` is a directory with the standard CNI plugins. Without it, they are built.
     """
@@ -31,8 +34,9 @@ def build(package: Path, out: Path, base: Path | None = None, plugins: Path | No
     with tempfile.TemporaryDirectory(prefix="ringipam-", dir=out) as directory:
         root, layer = Path(directory, "root"), Path(directory, "layer.tar")
         if base is None:
-            system.bootstrap(root)
+            system.bootstrap(root, SUITE)
         else:
+            _check_release(base)
             run("cp", "-a", base, root)
         plugins = plugins or build_plugins(root, Path(directory, "builder"))
         progress(f"building {archive.name}")
@@ -47,6 +51,11 @@ def build(package: Path, out: Path, base: Path | None = None, plugins: Path | No
         run("tar", "--create", "--numeric-owner", "--file", layer, "--directory", root, *left_out, ".")
         _pack(layer, archive)
     return archive
+
+
+def _check_release(base: Path) -> None:
+    if f"VERSION_CODENAME={SUITE}" not in (base / "usr/lib/os-release").read_text().splitlines():
+        raise BuildError(f"{base} is not Debian {SUITE}, whose nft the image needs: leave out --base")
 
 
 def build_plugins(base: Path, builder: Path) -> Path:

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(LACKING, re
 
 
 def test_the_plugins_run_without_any_library(tmp_path: Path) -> None:
-    system.bootstrap(tmp_path / "base", packages=["passwd"])
+    system.bootstrap(tmp_path / "base", image.SUITE, packages=["passwd"])
 
     plugins = image.build_plugins(tmp_path / "base", tmp_path / "builder")
 

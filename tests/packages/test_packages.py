@@ -56,8 +56,7 @@ def wheels(directory: Path) -> dict[str, Path]:
 @pytest.fixture(scope="module")
 def archive(directory: Path) -> Path:
     """The image. Its build leaves the Debian package beside it. test_image_plugins.py builds the static plugins."""
-    system.bootstrap(directory / "base")
-    return build("image", "--base", directory / "base", "--plugins", PLUGINS, "--out", directory)[0]
+    return build("image", "--plugins", PLUGINS, "--out", directory)[0]
 
 
 @pytest.fixture(scope="module")
@@ -66,10 +65,11 @@ def package(archive: Path) -> Path:
 
 
 @pytest.fixture(scope="module")
-def debian(archive: Path) -> Path:
-    """The root file system from which the image was made, now with what a host has. It has no compiler."""
-    add_packages(archive.with_name("base"), "systemd", "python3-venv", "git")
-    return archive.with_name("base")
+def debian(directory: Path) -> Path:
+    """A host with the oldest Debian that the package supports. It has no compiler."""
+    system.bootstrap(directory / "base", "bookworm")
+    add_packages(directory / "base", "systemd", "python3-venv", "git")
+    return directory / "base"
 
 
 @pytest.fixture(scope="module")
@@ -250,6 +250,8 @@ def test_the_image_runs_the_daemon_with_the_rights_of_the_daemonset(archive: Pat
 
         assert is_in_range(address)
         assert podman("exec", "daemon", "find", "/etc/apt", "-name", "sources.list", "-o", "-name", "*mmdebstrap") == ""
+        nft = re.search(r"v(\d+)\.(\d+)\.(\d+)", podman("exec", "daemon", "nft", "--version"))
+        assert tuple(map(int, nft.groups())) >= (1, 1, 2), "an older nft crashes beside the named sets of a newer one"
 
         pod = list(yaml.safe_load_all(manifest))[-1]["spec"]["template"]["spec"]
         mounts = ("--volume=/opt/cni/bin:/host/opt/cni/bin", "--volume=/etc/cni/net.d:/host/etc/cni/net.d")
