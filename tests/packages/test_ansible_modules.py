@@ -239,6 +239,8 @@ def test_bad_input_fails_with_one_line_and_changes_nothing(ring: Ring) -> None:
         "subnet: ": task("lease", id="x", subnet="10.32.0.300/24"),
         "does not lie inside": task("lease", id="x", subnet="172.16.0.0/24"),
         f"no daemon of ringipam answers at {nowhere}": task("lease", id="x", socket=nowhere),
+        "the label racks is a list": task("lease", id="x", labels={"racks": [1, 2]}),
+        "the label place is a list or a table": task("lease", id="x", labels={"place": {"rack": 1}}, check=True),
         "give plan or toml": task("plan", replace=True),
         "begins with a letter or digit": task("network", name="--help"),
     }
@@ -246,3 +248,47 @@ def test_bad_input_fails_with_one_line_and_changes_nothing(ring: Ring) -> None:
     for text, result in zip(refused, ring.run(*refused.values()), strict=True):
         assert (result["failed"], text in result["msg"], "\n" in result["msg"]) == (True, True, False), result
     assert leases_of(ring.hosts[0]) == before
+
+
+@pytest.mark.skipif(not shutil.which("python3.8"), reason="needs python3.8")
+def test_the_modules_run_on_the_oldest_python_that_ansible_manages(ring: Ring) -> None:
+    tasks = [
+        task("plan", plan={"pool": {"old": {"cidr": "10.45.0.0/24"}}}),
+        task("lease", id="old", pool="old"),
+        task("network", name="legacy", size=24),
+        task("network", name="wrong", size=-1),  # the command prints its usage, and no JSON
+    ]
+    oldest = {"ansible_python_interpreter": shutil.which("python3.8")}
+
+    *results, refused = ring.run(*({**step, "vars": oldest} for step in tasks))
+
+    assert changed(results) == [True, True, True]
+    assert "-1" in refused["msg"]
+
+
+def test_the_role_finds_a_wheel_that_is_not_in_the_path_of_sudo_and_passes_advertise_on(ring: Ring) -> None:
+    role = {"name": "ringipam.ringipam.ringipam", "tasks_from": "setup"}
+    variables = {"ringipam_step": "Test", "ringipam_arguments": [], "ringipam_only_look": True}
+    variables |= {
+        "ringipam_iprange": ["10.32.0.0/12"],
+        "ringipam_password": "secret",
+        "ringipam_advertise": "203.0.113.7",
+    }
+    tasks = [{"include_role": role}, {"debug": {"var": "ringipam_setup.words"}}]
+    play = {
+        "hosts": "host1",
+        "gather_facts": False,
+        "vars": variables,
+        "environment": {"PATH": "/nowhere"},
+        "tasks": tasks,
+    }
+    ring.controller.write("role.yml", json.dumps([play]))
+    ring.controller.write("echo", """#!/bin/sh\necho "{\\"words\\": \\"$*\\"}"\n""")
+
+    def play_after(preparation: str, status: int) -> str:
+        script = f"mount -t tmpfs none /usr/local/bin; {preparation}; ansible-playbook -i inventory.yml role.yml"
+        return ring.controller.run(f"unshare --mount sh -ec '{script}'", status=status)
+
+    assert "cannot run ringipam: install it" in play_after("true", 2)
+    output = play_after("install echo /usr/local/bin/ringipam", 0)
+    assert re.search(r'"setup --yes .* --advertise=203.0.113.7', output)

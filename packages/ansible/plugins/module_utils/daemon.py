@@ -1,8 +1,12 @@
-"""Reaches the daemon of this host, over its unix socket or with the program `ringipam`."""
+"""Reaches the daemon of this host, over its unix socket or with the program `ringipam`.
+
+The modules run with the Python of the managed host, which can be 3.8.
+"""
 
 from __future__ import annotations
 
 import json
+import re
 import socket
 from collections.abc import Callable
 from contextlib import closing
@@ -84,8 +88,12 @@ class Daemon:
             raise _error_in(errors)
         for line in errors.splitlines():
             if not line.startswith("ringipam: already done"):
-                self.warn(line.removeprefix("ringipam: ").removeprefix("warning: "))
+                self.warn(_without_prefixes(line))
         return json.loads(output)
+
+
+def _without_prefixes(line: str) -> str:
+    return re.sub(r"^(ringipam: )?(warning: )?", "", line)
 
 
 def _error_in(errors: str) -> DaemonError:
@@ -93,7 +101,7 @@ def _error_in(errors: str) -> DaemonError:
     try:
         error = json.loads(last)["error"]
     except (ValueError, LookupError, TypeError):
-        return DaemonError(last.removeprefix("ringipam: "))
+        return DaemonError(_without_prefixes(last))
     return DaemonError(error["message"], error["code"])
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from ipaddress import ip_address, ip_interface, ip_network
-from typing import Any
+from typing import Any, Dict
 
 from ..module_utils.daemon import Daemon, DaemonError, run
 
@@ -52,7 +52,9 @@ options:
     description: A note for people. An empty text removes the note.
     type: str
   labels:
-    description: The labels of a new lease. A lease that exists keeps its labels.
+    description:
+      - The labels of a new lease. A lease that exists keeps its labels.
+      - Each value is a text or a number. A list or a table is refused, and a null is left out.
     type: dict
   timeout:
     description: The longest wait for an address, in seconds.
@@ -122,7 +124,7 @@ PAUSE_S = 0.25
 POOL_LOOKS = 20
 """The previous task may have made the pool on another host, whose news takes a moment."""
 
-Json = dict[str, Any]
+Json = Dict[str, Any]
 
 
 def manage(daemon: Daemon, wanted: Json, is_check: bool) -> Json:
@@ -151,6 +153,9 @@ def _check(wanted: Json) -> None:
         return
     if wanted["id"] == "_":
         raise DaemonError("the id _ would get a new address in every run: choose another id", "bad_request")
+    for name, value in (wanted["labels"] or {}).items():
+        if isinstance(value, (list, dict)):
+            raise DaemonError(f"the label {name} is a list or a table: give a text or a number", "bad_request")
     if wanted["number"] != "any":
         raise DaemonError("number is only for state: absent", "bad_request")
     if wanted["address"] and "/" not in wanted["address"]:
@@ -196,7 +201,7 @@ def _present(daemon: Daemon, wanted: Json, held: list[Json], is_check: bool) -> 
 
 
 def _request(daemon: Daemon, wanted: Json) -> Any:
-    labels = {str(key): str(value) for key, value in (wanted["labels"] or {}).items()}
+    labels = {str(key): str(value) for key, value in (wanted["labels"] or {}).items() if value is not None}
     if wanted["description"] is not None:
         labels["description"] = wanted["description"]
     body = {"labels": labels, "timeout_s": wanted["timeout"]}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ipaddress import ip_network
-from typing import Any
+from typing import Any, Dict
 
 from ..module_utils.daemon import Daemon, DaemonError, run
 
@@ -62,7 +62,7 @@ OPTIONS = {
     "subnet": {"type": "str"},
 }
 
-Json = dict[str, Any]
+Json = Dict[str, Any]
 
 
 def network(daemon: Daemon, wanted: Json, is_check: bool) -> Json:

@@ -1,10 +1,12 @@
 ---
 # Runs `ringipam setup` with ringipam_arguments, and puts its result into ringipam_setup.
+# A wheel's command is in /usr/local/bin, which RHEL's sudo leaves out of PATH.
 - name: "Setup | {{ ringipam_step }}"
   ansible.builtin.command:
     argv: >-
       {{
-        ['ringipam', 'setup', '--yes', '--json', '--password-file=-']
+        ['/bin/sh', '-c', 'PATH="$PATH:/usr/local/bin"; exec ringipam "$@"', 'sh']
+        + ['setup', '--yes', '--json', '--password-file=-']
         + (['--dry-run'] if ringipam_only_look or ansible_check_mode else [])
         + ringipam_options + ringipam_arguments
       }}
@@ -18,7 +20,11 @@
 
 - name: Setup | Show why it has failed
   ansible.builtin.fail:
-    msg: "{{ ringipam_run.stderr | default('', true) or 'cannot run ringipam: install it, or set ringipam_package' }}"
+    msg: >-
+      {{
+        ringipam_run.stderr if ringipam_run.rc | default(127) != 127
+        else 'cannot run ringipam: install it, or set ringipam_package'
+      }}
   when: ringipam_run.rc | default(1) != 0
 
 - name: Setup | Keep the result
