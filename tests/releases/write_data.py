@@ -7,6 +7,7 @@ them new endpoints, so that several tests can run at once.
 
 from __future__ import annotations
 
+import ctypes
 import json
 import socket
 import sqlite3
@@ -84,9 +85,9 @@ class Host:
             *(*options, "--listen", *endpoints),
         )
 
-    def start(self) -> None:
+    def start(self, *more: str) -> None:
         with self._log.open("ab") as log:
-            self._process = subprocess.Popen([*self._program, "launch", *self._options], stdout=log, stderr=log)
+            self._process = subprocess.Popen([*self._program, "launch", *self._options, *more], stdout=log, stderr=log)
 
     def answers(self) -> bool:
         assert self._process is not None
@@ -484,26 +485,80 @@ def _close_ranges(host: Host) -> None:
     host.cli("range", "restore", RESTORED, "--yes")
 
 
+def _share_and_close(hosts: Sequence[Host]) -> None:
+    tables = hosts[0].data.parent / "tables.toml"
+    tables.write_text(TABLES)
+    hosts[0].cli("range", "add", "10.40.0.0/22", "--yes")  # Docker's blocks can lie anywhere in the first range
+    hosts[0].cli("apply", str(tables), "--merge", "--yes")
+    until("all hosts have the tables", lambda: all("keep" in host.json("export")["plan"] for host in hosts), WAIT_S)
+    _add_tokens(hosts[0])
+    _add_names(hosts)
+    _keep_pods(hosts)
+    _close_ranges(hosts[0])
+
+
 def write_aa07e0e(release: Release, directory: Path) -> View:
     """The data of release 0.3, with tenants, tokens, leased names, kept addresses and ranges that are closed."""
+    return write_65d34e1(release, directory, _add_notes, _share_and_close, VIEWS)
+
+
+# ── f61d392 ──────────────────────────────────────────────────────────────────────────────────────
+
+NEW_NETWORK_NAMESPACE = 0x40000000
+STORED_FIELDS = {"/v1/networks": "networks", "/v1/tunnels": "state"}
+"""The other fields of these views depend on the running daemon."""
+
+
+def _leave_the_machines_network() -> None:
+    """Move this process into a network namespace of its own. That needs root."""
+    if ctypes.CDLL(None).unshare(NEW_NETWORK_NAMESPACE):
+        sys.exit("write_data.py: the data of this release need root")
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
+def _restart(host: Host, hosts: Sequence[Host], *options: str) -> None:
+    host.stop()
+    host.start(*options)
+    until(f"{host.name} answers", host.answers, WAIT_S)
+    until("all hosts are ready", lambda: all(other.is_ready(len(hosts) - 1) for other in hosts), WAIT_S)
+
+
+def _add_network_and_tunnels(hosts: Sequence[Host]) -> None:
+    """For a while, the last host keeps routes. So it can lease an address in a network, and has a tunnel."""
+    routing = hosts[-1]
+    _restart(routing, hosts, "--routes", "direct")
+    routing.cli("range", "add", "10.56.0.0/22", "--yes")
+    routing.cli("network", "create", "staging", "--subnet", "10.56.1.0/24")
+    routing.cli("allocate", "staged", "--pool", "staging")
+    routing.cli("tunnels", "on", "--force", "--timeout", "5")
+    until("the tunnel has its addresses", lambda: len(routing.json("tunnels")["addresses"]) == 2, WAIT_S)
+    _restart(routing, hosts)
+
+
+def write_f61d392(release: Release, directory: Path) -> View:
+    """The data of release 0.4, with a network and tunnels."""
 
     def finish(hosts: Sequence[Host]) -> None:
-        tables = directory / "tables.toml"
-        tables.write_text(TABLES)
-        hosts[0].cli("range", "add", "10.40.0.0/22", "--yes")  # Docker's blocks can lie anywhere in the first range
-        hosts[0].cli("apply", str(tables), "--merge", "--yes")
-        until("all hosts have the tables", lambda: all("keep" in host.json("export")["plan"] for host in hosts), WAIT_S)
-        _add_tokens(hosts[0])
-        _add_names(hosts)
-        _keep_pods(hosts)
-        _close_ranges(hosts[0])
+        _share_and_close(hosts)
+        _add_network_and_tunnels(hosts)
 
-    return write_65d34e1(release, directory, _add_notes, finish, VIEWS)
+    _leave_the_machines_network()
+    hosts = write_65d34e1(release, directory, _add_notes, finish, (*VIEWS, *STORED_FIELDS))
+    for host in hosts.values():
+        for target, field in STORED_FIELDS.items():
+            host["views"][target] = {field: host["views"][target][field]}
+    return hosts
 
 
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────
 
-WRITERS = {"a8de303": write_a8de303, "65d34e1": write_65d34e1, "6d3012d": write_6d3012d, "aa07e0e": write_aa07e0e}
+WRITERS = {
+    "a8de303": write_a8de303,
+    "65d34e1": write_65d34e1,
+    "6d3012d": write_6d3012d,
+    "aa07e0e": write_aa07e0e,
+    "f61d392": write_f61d392,
+}
 
 
 def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -70,7 +70,7 @@ def test_hosts_change_their_release_one_by_one_under_load_and_faults(archive: st
 
 
 @pytest.mark.parametrize(
-    ("options", "release"), [("--seed 1", "0.3"), ("--seed 2", "0.2"), ("--seed 3", "0.4"), ("0.4 --seed 1", "0.4")]
+    ("options", "release"), [("--seed 1", "0.4"), ("--seed 3", "0.2"), ("--seed 4", "0.5"), ("0.3 --seed 1", "0.3")]
 )
 def test_a_mixed_run_can_be_saved_and_replayed(
     options: str, release: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -6,7 +6,8 @@ from collections.abc import Iterable
 
 import pytest
 
-ADDED = {"aa07e0e": ("podman", "dns", "pods", "nodes", "retiring", "tenants", "names")}
+OF_0_4 = ("podman", "dns", "pods", "nodes", "retiring", "tenants", "names")
+ADDED = {"aa07e0e": OF_0_4, "f61d392": (*OF_0_4, "networks")}
 
 
 def with_features(commits: Iterable[str]) -> list[object]:
