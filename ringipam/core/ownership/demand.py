@@ -35,9 +35,10 @@ class Demand(Part):
         """Set while addresses were issued lately."""
 
     def of(self, issuable: Range) -> int:
-        """How many addresses to ask for: a further share, or twice the recent use, so that a busy host seldom asks."""
+        """How many addresses to ask for: a share, or twice the recent use, so that a busy host seldom asks."""
         recent = sum(self._used.get(issuable, (0, 0)))
-        return max(2 * PREFETCH_BELOW, 2 * recent, 2 * self._searches.waiting, self._share.further(issuable))
+        share = self._share.missing_of_network(issuable) or self._share.further(issuable)
+        return max(2 * PREFETCH_BELOW, 2 * recent, 2 * self._searches.waiting, share)
 
     def note_use(self, issuable: Range) -> None:
         """Record an allocation, and ask for more space if little is left.
@@ -50,6 +51,8 @@ class Demand(Part):
             used = self._used[issuable] = [0, 0]
             self._window.within(USAGE_WINDOW_MS)
         used[0] += 1
+        if used[0] == 1:  # once in each window
+            self._share.note_use(issuable)
         minimum = max(PREFETCH_BELOW, sum(used) // 2)
         space = self.table.space
         if space.taken_total + minimum <= self._used_up_at.get(issuable, 0) or used[0] % max(

@@ -3,12 +3,18 @@
 A host that owns little of a range asks once for a first share. When it has used most of what it owns, it asks for as
 much again. For example, the 40th host of 10.32.0.0/12 gets a /20, and a second /20 when 3,072 addresses are leased.
 
-Both requests are ordinary prefetches, so a donor of any release serves them. A donor gives its highest aligned block.
+A network has first shares too, but only for the hosts that issue single addresses in it. The rest of it stays whole for
+hosts that lease blocks. Other pools have no first shares.
+
+The requests are ordinary prefetches, so a donor of any release serves them. A donor gives its highest aligned block.
 Shares therefore lie side by side, and the large blocks below them stay whole. In small and nearly full ranges there are
 no shares: hosts ask for a few addresses at a time (demand.py).
 """
 
 from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
 
 from ringipam.core.holders.obstacles import Obstacles
 from ringipam.core.ownership.search import SHARE_MIN, Searches
@@ -16,6 +22,8 @@ from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.state import State
 from ringipam.model.address import Range
+from ringipam.model.networks import TAG
+from ringipam.model.plan import Pool
 
 SHARE_MAX = 4_096
 SHARES_PER_MEMBER = 4
@@ -32,28 +40,76 @@ class FairShare(Part):
         self._obstacles = obstacles
         self._served: set[Range] = set()
         """The ranges of which this host needs no first share any more."""
+        self._used_networks: set[Range] = set()
+        """The networks, or parts of networks, in which this host issues single addresses and may lack a share."""
+        self._pools_seen: Mapping[str, Pool] | None = None
         self._retry = self.timers.new(self.ask_for_first)
 
     def ask_for_first(self) -> list[Range]:
         """Ask for the first shares that are missing. Returns the ranges that wait for their share."""
-        able = self.settings.prefetch and self.possession.cluster and not self._obstacles.of_host()
-        awaited = [one for one in self.ranges.prefetched if able and one not in self._served and self._ask(one)]
+        if not (self.settings.prefetch and self.possession.cluster) or self._obstacles.of_host():
+            return []
+        self._note_leases_in_networks()
+        awaited = [issuable for issuable in self.ranges.prefetched if self._ask_of_range(issuable)]
+        awaited += [issuable for issuable in sorted(self._used_networks) if self._ask_of_network(issuable)]
         if awaited:
             self._retry.within(RETRY_MS)
         return awaited
 
-    def _ask(self, issuable: Range) -> bool:
-        fair, owned = self._fair(issuable), self._owned(issuable)
-        if 2 * owned >= fair or self._is_in_pool(issuable):
+    def _ask_of_range(self, issuable: Range) -> bool:
+        if issuable in self._served:
+            return False
+        if not self._missing(issuable) or self._is_in_pool(issuable):
             self._served.add(issuable)
             return False
+        return self._ask(issuable, granted=partial(self._served.add, issuable))
+
+    def _ask_of_network(self, issuable: Range) -> bool:
+        if not self.missing_of_network(issuable):
+            self._used_networks.discard(issuable)
+            return False
+        return self._ask(issuable, granted=partial(self._used_networks.discard, issuable))
+
+    def _ask(self, issuable: Range, granted: Callable[[], object]) -> bool:
+        """Ask for a first share, if a donor can spare it. Returns whether this host waits for the share."""
         if not (self._searches.owners(issuable).complete and self.shared.compared):
             return True  # a newcomer that knows only some of the members or pools would take too much
-        share = self._obtainable(issuable, fair)
-        if 2 * owned >= share:
+        share = self._obtainable(issuable, self._fair(issuable))
+        if 2 * self._owned(issuable) >= share:
             return False
-        self._searches.prefetch(issuable, share, granted=lambda: self._served.add(issuable))
+        self._searches.prefetch(issuable, share, granted)
         return True
+
+    def _missing(self, issuable: Range) -> int:
+        """The size of a share while this host owns less than half of one; otherwise 0."""
+        fair = self._fair(issuable)
+        return fair if fair and 2 * self._owned(issuable) < fair else 0
+
+    def missing_of_network(self, issuable: Range) -> int:
+        """The share that this host lacks to issue single addresses in a network. 0 outside of networks."""
+        pool = self.pools.all.get(self.pools.of(issuable.start))
+        if pool is None or not _is_network(pool) or not pool.subnet.range.covers(issuable):
+            return 0
+        return self._missing(issuable) if self.settings.prefetch and self._pieces(issuable) else 0
+
+    def note_use(self, issuable: Range) -> None:
+        """This host has issued a single address. If that is in a network, it wants a share there."""
+        if issuable not in self._used_networks and self.missing_of_network(issuable):
+            self._used_networks.add(issuable)
+            self._retry.within(0)
+
+    def _note_leases_in_networks(self) -> None:
+        """Find the networks in which this host has issued single addresses before its start, or before the plan."""
+        if self._pools_seen is self.pools.all:
+            return
+        self._pools_seen = self.pools.all
+        for pool in filter(_is_network, self.pools.all.values()):
+            issuable = pool.subnet.issuable
+            if self.missing_of_network(issuable) and self._has_single_lease(issuable):
+                self._used_networks.add(issuable)
+
+    def _has_single_lease(self, issuable: Range) -> bool:
+        return any(self.holders.leases_within(*piece) for piece in self._pieces(issuable))
 
     def further(self, issuable: Range) -> int:
         """How many addresses of a range or pool to ask for once this host has used most of its own; 0 until then."""
@@ -89,6 +145,10 @@ class FairShare(Part):
     def _owned(self, issuable: Range) -> int:
         ring = self.possession.ring
         return sum(mine.size for piece in self._pieces(issuable) for mine in ring.ranges_of(self.me, *piece))
+
+
+def _is_network(pool: Pool) -> bool:
+    return TAG in pool.hosts
 
 
 def _share(addresses: int) -> int:

@@ -1,17 +1,22 @@
-"""A host that joins gets a share of each range, and as much again when it has used most of that."""
+"""A host gets a share of each range and of each network that it uses, and more when it has used most of a share."""
 
 from __future__ import annotations
+
+from dataclasses import replace
 
 import pytest
 from support.holders import allocate_all, leased
 from support.verbs import answer, cut_off, restart
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.model.address import Range, parse_address, parse_cidr
+from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan, Pool
 from sim.world.cluster import World
 from sim.world.releases import ARCHIVES, released
+
+SHOP = "10.0.64.0/20"
 
 
 def founded(address_range: str | list[str], founders: int = 1, **options) -> World:
@@ -19,6 +24,7 @@ def founded(address_range: str | list[str], founders: int = 1, **options) -> Wor
     world = World(hosts=founders, address_range=address_range, init=init, checked=False, start=False, **options)
     for host in world.hosts.values():
         host.core = world.released
+        host.settings = replace(host.settings, tags=(TAG,))
         host.start()
     leased(answer(world, "h1", Allocate("first", None, 5_000)))
     world.run_for(2_000)
@@ -28,9 +34,19 @@ def founded(address_range: str | list[str], founders: int = 1, **options) -> Wor
 def join(world: World, wait_ms: int = 3_000, core=None) -> str:
     host = world.add_host(f"h{len(world.hosts) + 1}", "observer", ["h1"])
     host.core = core
+    host.settings = replace(host.settings, tags=(TAG,))
     host.start()
     world.run_for(wait_ms)
     return host.name
+
+
+def with_network(members: int) -> World:
+    """h1 owns the network `shop`."""
+    world = founded("10.0.0.0/12")
+    answer(world, "h1", Apply(Plan(pool={"shop": Pool(SHOP, hosts=(TAG,))})))
+    for _ in range(members - 1):
+        join(world, 1_000)
+    return world
 
 
 def owned(world: World, name: str, within: str = "::/0") -> list[Range]:
@@ -174,3 +190,101 @@ def test_many_hosts_leave_a_short_ring_and_large_blocks() -> None:
 
     assert [sizes(world, name) for name in joined] == [[4_096]] * 20
     assert leased(answer(world, joined[-1], AllocateBlock("large", 16, None, 10_000))).prefix_len == 16
+
+
+# ── networks ──────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize(("members", "size"), [(2, 512), (3, 256), (16, 64), (17, 16)])
+def test_the_first_grant_in_a_network_is_a_share(members: int, size: int) -> None:
+    world = with_network(members)
+
+    allocate(world, "h2", 1, pool="shop")
+    assert sizes(world, "h2", SHOP) == [size]
+
+    world.run_for(12_000)
+    assert sizes(world, "h2", SHOP) == [size]
+
+
+def test_a_host_starts_its_containers_in_a_network_while_the_first_host_is_down() -> None:
+    world = with_network(2)
+    allocate(world, "h2", 1, pool="shop")
+    world.crash("h1")
+
+    allocate(world, "h2", 300, pool="shop")
+
+
+def test_a_host_that_issues_no_single_addresses_in_a_network_takes_no_share() -> None:
+    world = with_network(3)
+    block = leased(answer(world, "h2", AllocateBlock("podman", 26, None, 5_000, pool="shop"))).block
+    leased(answer(world, "h2", Allocate("inside", block, 5_000)))
+    world.run_for(15_000)
+
+    restart(world, "h2", run_ms=15_000)
+
+    assert (sizes(world, "h2", SHOP), sizes(world, "h3", SHOP)) == ([64], [])
+
+
+def test_another_pool_has_no_first_share() -> None:
+    world = founded("10.0.0.0/12")
+    answer(world, "h1", Apply(Plan(pool={"shop": Pool(SHOP)})))
+    name = join(world)
+
+    allocate(world, name, 1, pool="shop", pause_ms=15_000)
+
+    assert sizes(world, name, SHOP) == [16]
+
+
+def test_a_host_asks_for_a_share_when_a_pool_that_it_uses_becomes_a_network() -> None:
+    world = founded("10.0.0.0/12")
+    answer(world, "h1", Apply(Plan(pool={"shop": Pool(SHOP)})))
+    name = join(world)
+    allocate(world, name, 1, pool="shop", pause_ms=25_000)
+
+    answer(world, "h1", Apply(Plan(pool={"shop": Pool(SHOP, hosts=(TAG,))})))
+    world.run_for(5_000)
+
+    assert sorted(sizes(world, name, SHOP)) == [16, 512]
+
+
+def test_a_host_that_got_little_from_an_earlier_release_asks_once_the_donor_is_back() -> None:
+    world = with_network(1)
+    name = join(world, core=released(ARCHIVES["0.4"]))
+    allocate(world, name, 1, pool="shop")
+    world.crash("h1")
+    world.crash(name)
+    world.hosts[name].core = None
+    world.restart(name)
+    world.run_for(30_000)
+    assert sizes(world, name, SHOP) == [16]
+
+    world.restart("h1")
+    world.run_for(30_000)
+
+    assert sorted(sizes(world, name, SHOP)) == [16, 512]
+
+
+def test_a_host_that_got_little_from_scattered_addresses_asks_again_with_a_later_allocation() -> None:
+    world = with_network(2)
+    addresses = range(parse_cidr(SHOP).start + 16, parse_cidr(SHOP).range.end, 16)
+    for address in addresses:
+        leased(answer(world, "h1", ClaimAddress(f"c{address}", address, 20, 5_000, class_="container")))
+    allocate(world, "h2", 1, pool="shop", pause_ms=30_000)
+    assert sum(sizes(world, "h2", SHOP)) < 32
+
+    for address in addresses:
+        answer(world, "h1", Release(f"c{address}"))
+    world.run_for(40_000)
+    allocate(world, "h2", 1, pool="shop", pause_ms=5_000)
+
+    assert max(sizes(world, "h2", SHOP)) == 512
+
+
+def test_the_last_free_address_of_a_network_with_shares_can_be_had() -> None:
+    world = founded("10.0.0.0/12")
+    answer(world, "h1", Apply(Plan(pool={"shop": Pool("10.0.64.0/23", hosts=(TAG,))})))
+    name = join(world)
+    allocate(world, name, 1, pool="shop")
+    assert sizes(world, name, "10.0.64.0/23") == [64]
+
+    allocate(world, "h1", 510 - 1, pool="shop")
