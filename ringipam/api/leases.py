@@ -149,6 +149,16 @@ class Source(NamedTuple):
     """It gets no address in a leased block: it is a pool, a range that nobody named, or for a user or machine."""
 
 
+class FormerAddress(NamedTuple):
+    """An address that the caller has released, and has found unused since. It may get that address back."""
+
+    address: int
+    age_ms: int
+    """The time since the release. A rest that began later is for another holder, and is not cut short."""
+    also_if_free: bool = False
+    """Otherwise it is wanted only while it rests."""
+
+
 @served("POST /v1/leases", "allocate", "allocate", method=False)
 class Allocate(Request[Leased], frozen=True):
     """Allocate an address, or a whole block. It is stored before the answer.
@@ -178,6 +188,8 @@ class Allocate(Request[Leased], frozen=True):
     """If set, no other existing lease is returned: the caller has seen that no namespace has the addresses of these."""
     next_pools: tuple[str, ...] = ()
     """Further pools, each for when the earlier pools are full. A lease of `id` in any of the pools is returned."""
+    former: tuple[FormerAddress, ...] = ()
+    """Addresses that come before all others, in this order, if this host may issue them. No other host is asked."""
 
     @classmethod
     def from_outside(

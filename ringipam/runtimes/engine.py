@@ -72,6 +72,7 @@ class Network:
     """The `--ip-range` of each subnet that has one."""
     parent: str
     """The interface of this host on whose wire its containers are, or ""."""
+    is_bridge: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -307,7 +308,9 @@ def _network(shown: object) -> Network:
         reserved = set()
     options = _get(shown, "Options", dict) if _get(shown, "Driver", str) in ON_A_PARENT else {}
     parent = "" if _get(options, "ipvlan_mode", str) in ROUTED_MODES else _get(options, "parent", str)
-    return Network(_get(shown, "Name", str), _get(ipam, "Driver", str), gateways, addresses, reserved, parts, parent)
+    name = _get(shown, "Name", str)
+    is_bridge = _get(shown, "Driver", str) == "bridge"
+    return Network(name, _get(ipam, "Driver", str), gateways, addresses, reserved, parts, parent, is_bridge)
 
 
 def _endpoints(container: object) -> dict[int, object]:

@@ -27,6 +27,9 @@ QUIET_EVERY = 4
 """Only every fourth seed waits for that, as it takes as long as all the rest."""
 
 
+History = Callable[[int, Path], Awaitable[Host]]
+
+
 class Violation(Exception):  # noqa: N818  # the usual term
     """A container's address was free or leased to somebody else, or an address was never released."""
 
@@ -83,7 +86,7 @@ async def history(seed: int, directory: Path) -> Host:
     return host
 
 
-def run(seed: int) -> Host:
+def run(seed: int, history: History = history) -> Host:
     trio._core._run._ALLOW_DETERMINISTIC_SCHEDULING = True
     trio._core._run._r.seed(seed)
     with tempfile.TemporaryDirectory(dir=MEMORY_DISK if MEMORY_DISK.is_dir() else None) as directory:

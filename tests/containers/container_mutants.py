@@ -98,7 +98,7 @@ MUTANTS = (
         "Docker starts without its data, and its networks count as removed.",
         RULE,
         (Edit(Reconciler._recognise, "engine = snapshot.engine", "engine = Identity(snapshot.engine.root)"),),
-        Shown(71),
+        Shown(16),
     ),
     Mutant(
         "watcher-trusts-empty-data",
@@ -114,7 +114,7 @@ MUTANTS = (
         "A container that is missing in one list counts as removed.",
         RULE,
         (Edit(_Watch._look, "if await self._state(container) is None:", "if True:"),),
-        Shown(16),
+        Shown(25),
     ),
     Mutant(
         "watcher-without-grace",
@@ -149,7 +149,7 @@ MUTANTS = (
         "`reconcile` frees what was leased after its list was made.",
         RULE,
         (Edit(orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
-        Shown(7),
+        Shown(49),
     ),
     Mutant(
         "reconcile-frees-what-others-look-after",

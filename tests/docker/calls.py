@@ -55,6 +55,11 @@ class Docker:
         """Return the address, or the error if there is none."""
         return _said(await self.call("RequestAddress", {"PoolID": pool_id, "Address": address, "Options": None}))
 
+    async def address_for(self, name: str, pool_id: str) -> str:
+        """Ask with the container's name, as Docker does after version 28."""
+        options = {"com.docker.network.endpoint.name": name}
+        return _said(await self.call("RequestAddress", {"PoolID": pool_id, "Address": "", "Options": options}))
+
     async def gateway(self, pool_id: str, address: str = "") -> str:
         options = {"RequestAddressType": "com.docker.network.gateway"}
         return _said(await self.call("RequestAddress", {"PoolID": pool_id, "Address": address, "Options": options}))

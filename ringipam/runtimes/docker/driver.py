@@ -1,6 +1,6 @@
 """Translates the calls of Docker's IPAM driver into requests to the node.
 
-Nothing that it needs is lost by a restart.
+Nothing that it needs is lost by a restart. It only forgets which container had which address (reuse.py).
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from ringipam.model.lease import ANONYMOUS, CONTAINER, NAMED, ROLE, SHARED_GATEW
 from ringipam.runtimes.docker import pools
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool, PoolRequest, parse_pool_id
+from ringipam.runtimes.docker.reuse import Reuse
 from ringipam.runtimes.docker.subnets import NamedSubnets
 from ringipam.runtimes.docker.unanswered import UnansweredReleases
 from ringipam.runtimes.leases import RuntimeLeases
@@ -65,6 +66,7 @@ class Driver:
         self.parents = parents
         self._asker = asker
         self.leases = RuntimeLeases(asker, DOCKER)
+        self._reuse = Reuse(self.leases)
         self.changed = trio.Event()
         """Set when Docker has started, or has named or released a gateway. The reconciler then compares soon."""
         self.unused_blocks: set[str] = set()
@@ -169,14 +171,18 @@ class Driver:
         pool = parse_pool_id(pool_id)
         del self._offers[pool.subnet]
         self.subnets.discard(pool.subnet)
+        self._reuse.forget_network(pool)
         if pool.block is not None:
             self.unused_blocks.discard(pool.block[0])
             await release(self._asker, *pool.block)
 
     # ── addresses ────────────────────────────────────────────────────────────────────────────────
 
-    async def request_address(self, pool_id: str, wanted: str = "", *, gateway: bool = False) -> str:
-        """Lease an address for a container or a gateway, or an auxiliary address. Returns `ADDRESS/LEN`."""
+    async def request_address(self, pool_id: str, wanted: str = "", *, gateway: bool = False, name: str = "") -> str:
+        """Lease an address for a container or a gateway, or an auxiliary address. Returns `ADDRESS/LEN`.
+
+        `name` is the container's name, if Docker tells it.
+        """
         pool = parse_pool_id(pool_id)
         address = _inside(pool, wanted) if wanted else None
         self.subnets.add([pool.subnet] if pool.block is None else [])
@@ -199,10 +205,19 @@ class Driver:
             return f"{address_text(address)}/{pool.subnet.prefix_len}"
         if address is not None:
             return await self.claim(pool, address, TIMEOUT_MS, is_new=True)
+        return await self._allocate(pool, name)
+
+    async def _allocate(self, pool: DockerPool, name: str) -> str:
+        """Lease any address for a container, at best its former address. Returns `ADDRESS/LEN`."""
+        has_veths = self.parents is None or pool.subnet not in self.parents.without_veths
+        offers = await self._reuse.offers(pool, name, has_veths=has_veths)
         avoid = tuple(gateway for subnet, gateway in self.gateways if subnet == pool.subnet)
         labels = _labels(pool, ENDPOINT)
-        verb = Allocate(ANONYMOUS, pool.subnet, TIMEOUT_MS, labels=labels, span=pool.issuable, avoid=avoid)
-        return await self._endpoint(verb)
+        lease = await self._endpoint(
+            Allocate(ANONYMOUS, pool.subnet, TIMEOUT_MS, labels=labels, span=pool.issuable, avoid=avoid, former=offers)
+        )
+        self._reuse.note_choice(pool, name, lease, offers)
+        return lease.interface
 
     async def claim(self, pool: DockerPool, address: int, timeout_ms: int, *, is_new: bool = False) -> str:
         """Lease just this address for a container, or as an auxiliary one. Returns `ADDRESS/LEN`."""
@@ -211,14 +226,15 @@ class Driver:
             ANONYMOUS, address, pool.subnet.prefix_len, timeout_ms, labels=labels, class_=CONTAINER, is_new=is_new
         )
         try:
-            return await self._endpoint(claim)
+            return (await self._endpoint(claim)).interface
         except InUseError as error:
             raise _in_use(address_text(address), address, error) from None
 
-    async def _endpoint(self, verb: Allocate | ClaimAddress) -> str:
+    async def _endpoint(self, verb: Allocate | ClaimAddress) -> Lease:
         lease = await self._leased(verb)
         self.released.pop(lease.at, None)
-        return lease.interface
+        self._reuse.forget(lease.at)
+        return lease
 
     async def _planned_gateway(self, pool: DockerPool) -> int | None:
         """Return the gateway that the address plan names for this subnet."""
@@ -250,6 +266,7 @@ class Driver:
         """
         pool = parse_pool_id(pool_id)
         address = parse_address(text)
+        self._reuse.forget(address)  # until this release is answered
         key = (pool.subnet, address)
         if key in self.gateways:
             self.released_gateways.add(key)  # also if another host has the lease
@@ -258,12 +275,14 @@ class Driver:
         meant = self._repeated.pop(address, meant)
         leases = [one for one in await self.leases.of(address_text(address)) if one.labels.get(POOL) == str(pool)]
         meant = meant or (leases[0].lease if leases else "")
+        ended = next((lease for lease in leases if lease.lease == meant), None)
         with self._unanswered.noted(address, meant):
-            for lease in leases:
-                if lease.lease == meant:
-                    self.released[address] = trio.current_time()
-                    await self.leases.release(lease)
+            if ended is not None:
+                self.released[address] = trio.current_time()
+                await self.leases.release(ended)
             await self._release_gateway(pool, address)
+        if ended is not None and ended.role == ENDPOINT:
+            self._reuse.note_release(pool, ended)
 
     async def _release_gateway(self, pool: DockerPool, address: int) -> None:
         key = (pool.subnet, address)

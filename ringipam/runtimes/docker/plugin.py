@@ -28,6 +28,8 @@ FIXED_ANSWERS = {
     "/IpamDriver.GetDefaultAddressSpaces": {"LocalDefaultAddressSpace": LOCAL, "GlobalDefaultAddressSpace": GLOBAL},
 }
 TO_GATEWAY = ("RequestAddressType", "com.docker.network.gateway")
+CONTAINER_NAME = "com.docker.network.endpoint.name"
+"""An option that Docker sends after version 28."""
 _log = logging.getLogger(__name__)
 
 
@@ -99,7 +101,9 @@ class Plugin:
                 return {"PoolID": str(pool), "Pool": str(pool.subnet), "Data": {}}
             case AddressRequest(pool_id, address, options):
                 gateway = TO_GATEWAY in (options or {}).items()
-                return {"Address": await self._driver.request_address(pool_id, address, gateway=gateway), "Data": {}}
+                name = (options or {}).get(CONTAINER_NAME, "")
+                interface = await self._driver.request_address(pool_id, address, gateway=gateway, name=name)
+                return {"Address": interface, "Data": {}}
             case ReleaseAddressRequest(pool_id, address):
                 await self._driver.release_address(pool_id, address)
             case ReleasePoolRequest(pool_id):

@@ -3,11 +3,12 @@
 The request gets the first of these that exists:
 
 1. The lease that its id has already.
-2. A free address of this host.
-3. If addresses rest here: a free address that another host grants within a moment, or else a resting address (S20).
-4. An address that another host grants. The hosts are asked for one source after the other.
+2. A former address that the request names, if it is free or rests here.
+3. A free address of this host.
+4. If addresses rest here: a free address that another host grants within a moment, or else a resting address (S20).
+5. An address that another host grants. The hosts are asked for one source after the other.
 
-A grant only makes addresses free here. So the next attempt finds them in step 2.
+A grant only makes addresses free here. So the next attempt finds them in step 3.
 
 The error "no free address" must be true (safety.md S17). It comes only when every donor in reach has refused every
 source, and this host has no address that it may issue later. An address that this host does not possess, or that is in
@@ -19,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 
-from ringipam.api.leases import Allocate, Source
+from ringipam.api.leases import Allocate, FormerAddress, Source
 from ringipam.core.holders.obstacles import Obstacles
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.leases.finding.common import BaseFinder, same_labels
@@ -95,6 +96,8 @@ class AddressFinder(BaseFinder):
         if self._must_wait(class_):
             return Wait.HOST
         self._chooser.check_open(item.sources.current)
+        if verb.former and (former := self._find_former(item, verb, taken, class_)) is not None:
+            return former
         space, resting, must_wait = self.table.space, None, False
         for source in item.sources.current:
             _, issuable = self.ranges.extents(source)
@@ -108,8 +111,7 @@ class AddressFinder(BaseFinder):
                     return found
                 resting = resting or found  # issued only if no other source has a free address
         if must_wait:
-            self.unleased.awaited_ms = self.effects.now + self.settings.donor_ms
-            return Wait.DEVICE_SEARCH
+            return self._await_device_search()
         if resting is not None:
             return Wait.FREE_ADDRESS if self._awaits_free(item) else resting
         if self._search(item, taken):
@@ -149,6 +151,31 @@ class AddressFinder(BaseFinder):
         return next((one for one in same if one.at in self.unleased.leased_own), gateway)
 
     # ── this host's addresses ────────────────────────────────────────────────────────────────────
+
+    def _find_former(self, item: AddressItem, verb: Allocate, taken: list[int], class_: str) -> Vacancy | Wait | None:
+        """Find the first former address that the request may get. All rules for other addresses hold for it, too."""
+        for source in item.sources.current:
+            available = self._available(source, taken)
+            for former in verb.former:
+                if not (self._is_as_left(former, item.since_ms) and any(former.address in span for span in available)):
+                    continue
+                address, must_wait = self.table.choose([Range(former.address, former.address + 1)])
+                if must_wait:
+                    return self._await_device_search()
+                if address is not None:
+                    return Vacancy(address, source.subnet, self.ranges.issuable(source), class_)
+        return None
+
+    def _is_as_left(self, former: FormerAddress, asked_ms: int) -> bool:
+        """Whether an address is in the rest that the caller's release began, or else may be taken if it is free."""
+        rest = next(self.table.space.resting(former.address, former.address + 1), None)
+        if rest is None:
+            return former.also_if_free
+        return rest.until <= asked_ms - former.age_ms + self.settings.quarantine_ms
+
+    def _await_device_search(self) -> Wait:
+        self.unleased.awaited_ms = self.effects.now + self.settings.donor_ms
+        return Wait.DEVICE_SEARCH
 
     def _available(self, source: Source, taken: Iterable[int]) -> list[Range]:
         """The addresses of a source that a request may get, if this host possesses them."""
