@@ -258,8 +258,8 @@ def example(page: str, word: str) -> list[tuple[int, str]]:
 
 
 def listing(page: str, word: str) -> str:
-    """Return the page's one TOML or YAML file that has this word."""
-    files: list[str] = re.findall(r"```(?:toml|yaml)\n(.*?)```", (tools.ROOT / page).read_text(), re.DOTALL)
+    """Return the page's one TOML, YAML or nginx file that has this word."""
+    files: list[str] = re.findall(r"```(?:toml|yaml|nginx)\n(.*?)```", (tools.ROOT / page).read_text(), re.DOTALL)
     (found,) = (text for text in files if word in text)
     return found
 

@@ -6,7 +6,9 @@ The tests share the hosts, and each leaves the site and staging running.
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
@@ -14,8 +16,13 @@ from pathlib import Path
 import pytest
 from daemons import until
 from debians import DOCKER_28, MARKS, OUTSIDE, Debian, Hosts, build_package, example, listing, two_hosts, type_example
+from nginx_image import add_nginx_image
 
-pytestmark = [*MARKS, pytest.mark.feature("setup", "routes", "dns")]
+pytestmark = [
+    *MARKS,
+    pytest.mark.feature("setup", "routes", "dns"),
+    pytest.mark.skipif(not shutil.which("nginx"), reason="needs nginx"),
+]
 PAGE = "docs/application.md"
 WAIT_S = 90
 TABLE = "inet ringipam-6783"
@@ -57,7 +64,9 @@ def hosts(request: pytest.FixtureRequest, package: Path, tmp_path_factory: pytes
         for host in hosts:
             host.add_image("docker")
             host.write("compose.yaml", listing(PAGE, "services:"))
-        for word in "create production-front", "production up", "create staging-front":
+        add_nginx_image(host1)
+        host1.write("site.conf", listing(PAGE, "proxy_pass"))
+        for word in "create production-front", "production up -d web", "create staging-front":
             type_example(hosts, PAGE, word)
         await_sites(hosts)
         yield hosts
@@ -88,13 +97,60 @@ def addresses_of(hosts: Hosts, project: str) -> set[str]:
     return {at for host, name in containers(hosts, project) for at in addresses(host, name).values()}
 
 
+def counted(host: Debian, container: str, protocol: str, counter: str) -> int:
+    """The kernel counts for each container, from before its first process."""
+    names, values = host.run(f"docker exec {container} cat /proc/net/snmp | grep ^{protocol}:").splitlines()
+    return int(values.split()[names.split().index(counter)])
+
+
 def pings_received(hosts: Hosts, project: str) -> list[int]:
-    """The kernel counts them for each container, from before its first process."""
-    counts = []
-    for host, name in containers(hosts, project):
-        names, values = host.run(f"docker exec {name} cat /proc/net/snmp | grep ^Icmp:").splitlines()
-        counts.append(int(values.split()[names.split().index("InEchos")]))
-    return counts
+    return [counted(host, name, "Icmp", "InEchos") for host, name in containers(hosts, project)]
+
+
+def serves(host: Debian, port: int = 80) -> bool:
+    return output(host, f"timeout 5 busybox wget -qO- http://host1:{port}/") == "the data of production"
+
+
+def test_after_a_redeploy_even_an_nginx_that_has_looked_app_up_only_once_serves_the_site(hosts: Hosts) -> None:
+    host1, host2 = hosts
+    host1.write("once.conf", "server { listen 80; location / { proxy_pass http://app; } }")
+    options = "--network production-front -p 8081:80 -v /root/once.conf:/etc/nginx/conf.d/default.conf"
+    host1.run(f"docker run -d --name once {options} nginx")
+    until("that nginx serves the site", partial(serves, host2, 8081), WAIT_S)
+    old_id = host2.run("docker inspect -f '{{.Id}}' production-app-1")
+    old_addresses = addresses(host2, "production-app-1")
+
+    type_example(hosts, PAGE, "--force-recreate")
+
+    assert host2.run("docker inspect -f '{{.Id}}' production-app-1") != old_id
+    assert addresses(host2, "production-app-1") == old_addresses
+    until("that nginx serves the site again", partial(serves, host2, 8081), 10)
+    await_sites(hosts)
+    host1.run("docker rm -f once")
+
+
+def test_two_replicas_share_the_requests_and_the_site_stays_up_while_each_is_redeployed(hosts: Hosts) -> None:
+    host2 = hosts[1]
+    ((_, redeploy),) = example(PAGE, "--force-recreate")
+
+    def both_get_requests() -> bool:
+        before = [counted(host, "production-app-1", "Tcp", "PassiveOpens") for host in hosts]
+        assert all(serves(host2) for _ in range(10))
+        after = [counted(host, "production-app-1", "Tcp", "PassiveOpens") for host in hosts]
+        return after[0] > before[0] and after[1] > before[1]
+
+    type_example(hosts, PAGE, "--no-recreate")
+    until("both replicas get requests", both_get_requests, WAIT_S)
+    for host in hosts:
+        with ThreadPoolExecutor(1) as thread:
+            redeploying = thread.submit(host.run, redeploy)
+            while not redeploying.done():
+                assert serves(host2)
+            redeploying.result()
+        until("both replicas get requests again", both_get_requests, WAIT_S)
+
+    type_example(hosts, PAGE, "production rm")
+    await_sites(hosts)
 
 
 def test_a_stopped_db_of_staging_leads_nowhere(hosts: Hosts) -> None:
