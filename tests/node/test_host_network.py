@@ -14,11 +14,12 @@ from socket import create_connection, create_server
 import pytest
 import trio
 
-from ringipam.features.routes.ways import Ways, own_next_hops
+from ringipam.features.routes.observers import KernelNetwork
+from ringipam.features.routes.ways import own_next_hops
 from ringipam.host.announcements import RECHECK_S, Announcements
 from ringipam.host.upkeep import running
 from ringipam.kernel import firewall, nftables
-from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, addresses, preceding
+from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, preceding
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
@@ -54,10 +55,10 @@ def test_a_link_local_next_hop_is_used_only_on_its_own_network(hosts: list[str])
                     add_address(end, link, f"fe80::{number}:{host}/64")
 
         peers = [parse_address(f"192.168.{number}.2") for number in range(2)]
-        found = own_next_hops(Ways(netlink).shared(addresses(netlink), peers), [RANGE])
+        found = own_next_hops(KernelNetwork(netlink).ways(peers).shared(peers), [RANGE])
     for number, other in enumerate(others):
         with inside(other, Netlink) as netlink:
-            hop = Ways(netlink).next_hop(found, 6)
+            hop = KernelNetwork(netlink).ways(found).next_hop(found, 6)
             assert hop == (index_of(netlink, "eth0"), parse_address(f"fe80::{number}:1"))
 
 

@@ -1,4 +1,8 @@
-"""Says which route each prefix gets on this host, or why it gets none."""
+"""Says which route each prefix gets on this host, or why it gets none. It does no I/O.
+
+As in a router, a prefix is resolved in two steps: the ring names its host, and the plan has the *leg* to that host. A
+prefix is due if either has changed. Only due prefixes are passed on to the table (table.py).
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,10 @@ Legs = Callable[[str, tuple[int, ...], int], Leg | None]
 """Returns the leg to a host with these next hops, for a family of addresses. None if this host routes nothing there."""
 
 
+def no_legs(_host: str, _next_hops: tuple[int, ...], _family: int) -> None:
+    return None
+
+
 def direct_leg(hop: tuple[int, int] | None, host: str, next_hops: tuple[int, ...], family: int) -> Leg:
     if hop is not None:
         return Leg(hop)
@@ -53,7 +61,7 @@ class Entries:
         """Prefix without a route → its host."""
         self.due: set[Cidr] = set()
         """The prefixes that the table has yet to hear of."""
-        self._find_leg: Legs = lambda *_: None
+        self._find_leg: Legs = no_legs
         self._legs: dict[tuple[str, tuple[int, ...], int], Leg | None] = {}
         self._bridges: Sequence[tuple[Cidr, int]] | None = None
 
@@ -63,8 +71,9 @@ class Entries:
         moved = dict.fromkeys((*gone, *answer.own), "")
         for prefix in moved:
             self.others.pop(prefix, None)
-        for one in answer.others:
-            self.others[one.prefix], moved[one.prefix] = one, one.host
+        for owner in answer.others:
+            self.others[owner.prefix] = owner
+            moved[owner.prefix] = owner.host
         self.own.difference_update(moved)
         self.own.update(answer.own)
         self.due.update(moved)
@@ -80,28 +89,35 @@ class Entries:
         self._find_leg, self._legs, self._bridges = find_leg, legs, bridges
 
     def pass_on(self, prefix: Cidr) -> None:
-        """Tell the table of a prefix that is due. Raises OSError."""
+        """Tell the table of a prefix that is due."""
         self.lacking.pop(prefix, None)
         if prefix in self.own and self._bridges is not None:
             self._table.want(prefix, self._exported(prefix).route)
-        elif (one := self.others.get(prefix)) and (leg := self._leg(one)):
+        elif (owner := self.others.get(prefix)) and (leg := self._leg(owner)):
             self._table.want(prefix, Route(prefix, *leg.hop) if leg.hop else None, is_tunnelled=leg.is_tunnelled)
             if leg.reason:
-                self.lacking[prefix] = one.host
+                self.lacking[prefix] = owner.host
         else:
             self._table.unwant(prefix)
         self.due.discard(prefix)
+
+    def hosts_without_routes(self, *, is_exported: bool) -> set[str]:
+        """Return the hosts of the prefixes that have no leg, or whose route the kernel refuses."""
+        refused = self._table.refused
+        if is_exported:
+            return set() if self.own.isdisjoint(refused) else {self._name}
+        return {*self.lacking.values(), *(self.others[prefix].host for prefix in refused if prefix in self.others)}
 
     def of_own(self) -> Iterator[Entry]:
         return map(self._exported, sorted(self.own, key=_order) if self._bridges is not None else ())
 
     def of_others(self) -> Iterator[Entry]:
         for prefix in sorted(self.others, key=_order):
-            if leg := self._leg(one := self.others[prefix]):
-                yield Entry(prefix, one.host, Route(prefix, *leg.hop) if leg.hop else None, leg.reason)
+            if leg := self._leg(owner := self.others[prefix]):
+                yield Entry(prefix, owner.host, Route(prefix, *leg.hop) if leg.hop else None, leg.reason)
 
-    def _leg(self, one: PrefixOwner) -> Leg | None:
-        if (key := (one.host, one.next_hops, one.prefix.family)) not in self._legs:
+    def _leg(self, owner: PrefixOwner) -> Leg | None:
+        if (key := (owner.host, owner.next_hops, owner.prefix.family)) not in self._legs:
             self._legs[key] = self._find_leg(*key)
         return self._legs[key]
 

@@ -1,6 +1,8 @@
 """Finds addresses in the cluster's ranges that this host reaches by another route, such as that of an operator.
 
-A route of ours would cut them off, and end the session of an operator who works from there.
+A route of ours would cut them off, and end the session of an operator who works from there. The addresses
+come from open connections, name servers and the gateways of other programs' routes. The kernel does not report
+connections, so they are polled. For a while after the ring has changed, they are also checked before each new route.
 """
 
 from __future__ import annotations
@@ -20,7 +22,12 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import reaches_elsewhere
 from ringipam.kernel.sockets import NETLINK_SOCK_DIAG, connected_addresses
 from ringipam.model.address import Cidr, address_text
+from ringipam.node.clock import next_round_s
 
+LOOK_S = 5.0
+"""How often open connections are checked."""
+CAREFUL_S = 10.0
+"""For so long after a change of the ring, new prefixes can still cover what had no route."""
 FOREIGN_MAX, ASKED_MAX, NAMED_MAX = 512, 64, 5
 """How many addresses routes leave out, how many are looked up at once, and how many a warning names."""
 
@@ -32,17 +39,41 @@ class Foreign:
         """They stay here until a restart, as the operator may come again."""
         self._containers: set[int] = set()
         """Addresses that would be among them, but are leased."""
+        self._look_s = 0.0
+        self._careful_until_s = 0.0
 
-    async def look(self, ranges: Collection[Cidr], gateways: Iterable[int], near: Callable[[], Iterable[Cidr]]) -> bool:
+    def look_soon(self) -> None:
+        self._look_s = 0.0
+
+    def expect_new_routes(self) -> None:
+        self._careful_until_s = trio.current_time() + CAREFUL_S
+        self.look_soon()
+
+    def is_due(self, *, have_prefixes_moved: bool) -> bool:
+        now = trio.current_time()
+        return now >= self._look_s or (have_prefixes_moved and now < self._careful_until_s)
+
+    def keep_only(self, is_managed: Callable[[int], bool]) -> None:
+        """Forget the addresses whose range is retired."""
+        for address in list(self.addresses):
+            if not is_managed(address):
+                del self.addresses[address]
+
+    async def look(
+        self, ranges: Collection[Cidr], gateways: Callable[[], Iterable[int]], near: Callable[[], Iterable[Cidr]]
+    ) -> bool:
         """Return whether there are new ones. `near` returns the networks of the hosts. Raises OSError."""
-        known, netlink, near = len(self.addresses), self._host.table.netlink, cache(near)
+        self._look_s = next_round_s(LOOK_S)
+        known = len(self.addresses)
+        netlink = self._host.table.netlink
+        near = cache(near)
         with Netlink(NETLINK_SOCK_DIAG) as sockets:
             servers = set(name_servers())
-            used = connected_addresses(sockets).union(gateways, servers)
+            used = connected_addresses(sockets).union(gateways(), servers)
         found = {
             address
             for address in used - self.addresses.keys()
-            if any(address in one.range and reaches_elsewhere(netlink, address, one) for one in ranges)
+            if any(address in managed.range and reaches_elsewhere(netlink, address, managed) for managed in ranges)
             and not any(address in network.range for network in near())
         }
         self._containers &= found

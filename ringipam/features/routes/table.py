@@ -1,4 +1,9 @@
-"""Keeps our routes in the kernel's table as they are wanted. It remembers the table, and touches only what changes."""
+"""Keeps our routes in the kernel's table as they are wanted.
+
+It has a copy of that table, as a router has of its FIB, and corrects the copy by the kernel's notices. A prefix is open
+while its route may differ from the wanted one, and only open prefixes are touched. If the copy is stale, the table is
+read again. New routes come before old ones go, so that no packet takes the default route meanwhile.
+"""
 
 from __future__ import annotations
 

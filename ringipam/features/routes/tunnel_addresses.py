@@ -29,14 +29,21 @@ Places = Sequence[tuple[Cidr, Range]]
 
 class OwnAddresses:
     def __init__(self, asker: Asker, netlink: Netlink) -> None:
-        self._asker, self._netlink = asker, netlink
+        self._asker = asker
+        self._netlink = netlink
         self.present: tuple[int, ...] = ()
+        self.problem = ""
+        """Why the last `keep` has failed."""
 
     async def keep(self, device: int, places: Places) -> None:
-        """Give the interface an address of each family in `places`, and no other. `device` is 0 if there is none.
+        """Give the interface an address of each family in `places`, and no other. `device` is 0 if there is none."""
+        try:
+            await self._keep(device, places)
+            self.problem = ""
+        except (OSError, RingIpamError) as error:
+            self.problem = str(error)
 
-        Raises OSError or RingIpamError.
-        """
+    async def _keep(self, device: int, places: Places) -> None:
         leases = await self._leases()
         fitting = (lease for lease in leases if device and any(lease.at in span for _, span in places))
         kept = {lease.block.family: lease for lease in fitting}

@@ -1,0 +1,165 @@
+"""Decides what this host's routes, firewalls and tunnel should be. It does no I/O: observers.py gives it values.
+
+    for the node        this host's next hops, and the networks that it shares with other hosts
+    for the routes      the leg to each host: a gateway on a shared network, the tunnel, or the reason why there is none
+    for the firewalls   between which addresses, and on which interfaces, packets pass
+    for the tunnel      the endpoints of each host, and the MTU (tunnel_paths.py)
+
+A plan has no prefixes, so it stays the same while addresses move between hosts. While the tunnels are on, no leg may be
+direct, and this host may publish no next hop: packets would travel unencrypted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from ringipam.features.routes.entries import Leg, Legs, direct_leg, no_legs
+from ringipam.features.routes.requests import FoundRoutes
+from ringipam.features.routes.tunnel_paths import Paths, find_paths
+from ringipam.features.routes.ways import LINK_LOCAL, Ways, literal, networks_of, own_next_hops
+from ringipam.host import Routing
+from ringipam.kernel.opening import Opening
+from ringipam.model.address import Cidr, enclosing, family_of
+
+Named = Mapping[str, Sequence[int]]
+"""The addresses of the other hosts that are known by name."""
+
+
+class Ring(NamedTuple):
+    """What the node has said, without the prefixes."""
+
+    found: FoundRoutes = FoundRoutes()
+    ranges: frozenset[Cidr] = frozenset()
+    """All ranges since the start, except retired ones. If this host leaves the ring, its routes there go."""
+    has_own: bool = False
+    """Whether this host has prefixes."""
+    has_others: bool = False
+    next_hops: frozenset[int] = frozenset()
+    """Of all hosts that have had prefixes. A host that is gone keeps its prefixes for a while."""
+
+    @property
+    def is_tunnelled(self) -> bool:
+        return self.found.tunnels.state == "on"
+
+    def is_managed(self, address: int) -> bool:
+        return any(address in managed.range for managed in self.ranges)
+
+
+class Observed(NamedTuple):
+    ring: Ring
+    named: Named
+    hosts: frozenset[int]
+    """The addresses of the other hosts, as far as they are known."""
+    ways: Ways
+
+
+class OwnSide(NamedTuple):
+    """What the node needs to know of this host's network."""
+
+    next_hops: tuple[int, ...] = ()
+    networks: tuple[Cidr, ...] = ()
+    """Those that this host shares with others."""
+
+
+class TunnelEnd(NamedTuple):
+    """This host's interface. Its number is 0 while there is none."""
+
+    name: str
+    number: int
+    problem: str
+
+
+class Plan(NamedTuple):
+    ranges: tuple[Sequence[Cidr], Sequence[Cidr]] = (), ()
+    """The ring's ranges, and the retired ones among them."""
+    legs: Legs = no_legs
+    bridges: Sequence[tuple[Cidr, int]] | None = None
+    """This host's subnets in the ranges, with their devices. None if its own prefixes get no routes."""
+    opening: Opening | None = None
+    """None if the firewalls stay as they are."""
+    routing: Routing = Routing()
+    has_hosts_in_ranges: bool = False
+    is_alone: bool = True
+    """Whether all other daemons run on this machine."""
+
+
+def host_addresses(found: FoundRoutes, named: Named) -> frozenset[int]:
+    literals = (address for peer in found.peers if (address := literal(peer)) is not None)
+    next_hops = (hop for hop in found.next_hops if hop not in LINK_LOCAL)
+    return frozenset(literals).union(next_hops, *named.values())
+
+
+def own_side(observed: Observed) -> OwnSide:
+    ring, _, hosts, ways = observed
+    shared = ways.shared(hosts)
+    if ring.is_tunnelled:  # so that no host sends unencrypted packets here, not even one that has just joined
+        return OwnSide((), networks_of(shared))
+    return OwnSide(own_next_hops(shared, ring.ranges, ways.sources(hosts)), networks_of(shared))
+
+
+def tunnel_paths(observed: Observed) -> Paths:
+    return find_paths(observed.ring.found.tunnels.hosts, observed.named, observed.ways)
+
+
+class Planner(NamedTuple):
+    mode: str
+    port: int
+    """Of the daemon."""
+
+    def plan(self, observed: Observed, tunnel: TunnelEnd, *, is_learning: bool) -> Plan:
+        """`is_learning`: the daemon has just started, and may not know all hosts yet."""
+        ring, _, hosts, ways = observed
+        subnets = [(enclosing(at, length), device) for device, at, length in ways.addresses if ring.is_managed(at)]
+        opening = self._opening(observed, tunnel.name)
+        # Without other hosts in sight, the rules from before the start may still be needed.
+        is_certain = not is_learning or opening.devices or (ring.has_own and not ring.found.peers)
+        return Plan(
+            ranges=(ring.found.ranges, ring.found.retired),
+            legs=self._legs(observed, tunnel),
+            bridges=subnets if hosts else None,
+            opening=opening if is_certain else None,
+            routing=_routing(observed, opening),
+            has_hosts_in_ranges=any(map(ring.is_managed, hosts)),
+            is_alone=all((way := ways.to(host)) and way.is_local for host in hosts),
+        )
+
+    def _legs(self, observed: Observed, tunnel: TunnelEnd) -> Legs:
+        if observed.ring.is_tunnelled:  # without an interface the routes are `unreachable`, and never direct
+            problem = "" if tunnel.number else f"this host has no tunnel: {tunnel.problem}"
+            leg = Leg((tunnel.number, None), problem, is_tunnelled=True)
+            return lambda *_: leg
+        if self.mode == "direct":
+            return lambda host, hops, family: direct_leg(observed.ways.next_hop(hops, family), host, hops, family)
+        return no_legs
+
+    def _opening(self, observed: Observed, tunnel: str) -> Opening:
+        ring, _, hosts, ways = observed
+        found = ring.found
+        devices: dict[int, int] = {}
+        if ring.has_own:
+            devices = {host: way.device for host in hosts if (way := ways.to(host)) and not way.is_local}
+        known = sorted({*devices, *found.own_addresses}) if devices else []
+        names = sorted(ways.device_names[device] for device in set(devices.values()))
+        emptied = {retired.family for retired in found.retired} - {managed.family for managed in ring.ranges}
+        opening = Opening(
+            port=self.port,
+            ranges=sorted(ring.ranges, key=str),
+            hosts=[Cidr(host, 32 if family_of(host) == 4 else 128) for host in known],
+            devices=names,
+            unrouted=[part for part in found.unrouted if ring.is_managed(part.start)],  # not a retired range
+            emptied=sorted(emptied),
+            networks=list(found.networks.pairs()),
+        )
+        if ring.is_tunnelled and names:
+            return opening._replace(hosts=(), devices=[tunnel], tunnel=tunnel, cards=names)
+        return opening
+
+
+def _routing(observed: Observed, opening: Opening) -> Routing:
+    """Return what other features need to know. Only networks do, so it changes seldom without them."""
+    found = observed.ring.found
+    if not found.networks:
+        return Routing()
+    literals = {peer: [address] for peer in found.peers if (address := literal(peer)) is not None}
+    return Routing(tuple(opening.devices), found.unrouted, {**literals, **observed.named}, observed.ring.is_tunnelled)
