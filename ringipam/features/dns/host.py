@@ -14,6 +14,7 @@ from ringipam.features.dns import weave
 from ringipam.features.dns.askers import Askers
 from ringipam.features.dns.docker_watch import DockerWatch
 from ringipam.features.dns.dockerd import NONE
+from ringipam.features.dns.loopback import keep_address
 from ringipam.features.dns.precedence import Precedence
 from ringipam.features.dns.requests import AwaitNamesWanted, NameContainers, ServeNames
 from ringipam.features.dns.resolvers import PORT
@@ -75,7 +76,7 @@ async def _serving(host: Host) -> AsyncIterator[None]:
         host.warn_by(server.upstream.warnings)
         host.before_stop.insert(0, server.finish)
         serving = partial(server.serve_udp, udp), partial(server.serve_tcp, tcp), server.upstream.keep_probing
-        async with running(follow_peer, docker.run, *serving):
+        async with running(follow_peer, docker.run, partial(keep_address, host), *serving):
             yield
 
 
