@@ -59,7 +59,8 @@ class Answers:
             addresses = _shuffled(seen, name)
             if not (addresses or seen.is_complete):
                 return NoAnswer.LATER
-            records, exists = wire.address_records(addresses, question.kind), bool(addresses) or seen.has_below(name)
+            records = wire.address_records(addresses, question.kind)
+            exists = bool(addresses) or (not _may_be_a_search(question) and seen.has_below(name))
         if records and question.class_ == IN:
             return Reply(question, NOERROR, records, over_tcp=over_tcp)
         return self._empty(question, len(question.section) - wire.QUESTION.size - len(self._packed), exists=exists)
@@ -81,6 +82,15 @@ class Answers:
     def _empty(self, question: Question, zone_at: int, *, exists: bool) -> Reply:
         """Resolvers take the lifetime of a negative answer from the SOA record (RFC 2308)."""
         return Reply(question, NOERROR if exists else NXDOMAIN, [], record(SOA, self._start, zone_at))
+
+
+def _may_be_a_search(question: Question) -> bool:
+    """Whether a program may be trying its search domains. A name that only has names below it is then denied.
+
+    musl ends its search at an empty answer, so `db.staging` would hide `staging.corp.example`. A resolver that walks
+    down label by label needs the empty answer (RFC 8020), and asks without recursion.
+    """
+    return question.kind in (A, AAAA) and bool(question.flags & wire.RD)
 
 
 def _shuffled(seen: Lookups, name: str) -> list[int]:

@@ -1,8 +1,8 @@
 """The DNS server: its loops over the sockets, the cache, and the limits.
 
 Most questions are answered in the turn in which they are read. One that waits, for an upstream server or for the names
-after a start, gets a task. Before a stop the server reads no more, and finishes those tasks: what is still in the
-sockets is for the next daemon.
+after a start, gets a task, also over TCP. Before a stop the server reads no more, and finishes those tasks: what is
+still in the sockets is for the next daemon.
 """
 
 from __future__ import annotations
@@ -18,9 +18,10 @@ import trio
 
 from ringipam.features.dns.answers import Answers, NoAnswer
 from ringipam.features.dns.askers import Asker, Askers
+from ringipam.features.dns.connection import Connection
 from ringipam.features.dns.precedence import Precedence
 from ringipam.features.dns.resolvers import PROXY, NameServer
-from ringipam.features.dns.upstream import TOTAL_S, Upstream, receive_message, send_message
+from ringipam.features.dns.upstream import TOTAL_S, Upstream
 from ringipam.features.dns.wire import (
     HEADER,
     QR,
@@ -33,6 +34,7 @@ from ringipam.features.dns.wire import (
     has_loopback,
     is_query,
     read_question,
+    with_brief_denial,
 )
 from ringipam.host.upkeep import logger
 from ringipam.model.address import Cidr, address_text
@@ -44,7 +46,6 @@ FORWARDS_MAX = 256
 WAITING_MAX = 4_096
 """Of all questions that have a task."""
 CONNECTIONS_MAX = 64
-IDLE_S = 3.0
 RETRY_S = 0.1
 NAMES_S = 3.0
 """How long a question waits for the names after a start."""
@@ -119,7 +120,8 @@ class Server:
             return failure(query, REFUSED if asker.is_this_host else SERVFAIL)
         with trio.move_on_after(TOTAL_S):
             async with self._forwarding:
-                return await self._forwarded(query, servers, over_tcp=over_tcp) or failure(query, SERVFAIL)
+                if forwarded := await self._forwarded(query, servers, over_tcp=over_tcp):
+                    return with_brief_denial(forwarded) if _is_short_name(query) else forwarded
         return failure(query, SERVFAIL)
 
     async def _forwarded(self, query: bytes, servers: list[NameServer], *, over_tcp: bool) -> bytes | None:
@@ -197,27 +199,45 @@ class Server:
         self._connections[scope := trio.CancelScope()] = None
         nursery.start_soon(self._serve_connection, connection, sender, scope)
 
-    async def _serve_connection(self, connection: socket.socket, sender: str, scope: trio.CancelScope) -> None:
-        with connection, scope, suppress(OSError, trio.BrokenResourceError, trio.TooSlowError):
-            async with trio.SocketStream(trio.socket.from_stdlib_socket(connection)) as stream:
-                while True:
-                    with trio.fail_after(IDLE_S):
-                        query = await receive_message(stream)
-                    if scope in self._connections:
-                        self._connections[scope] = self._connections.pop(scope)
-                    self._expire()
-                    if not is_query(query) or (asker := self._askers.at(sender)) is None:
-                        break
-                    await self._answer_over_tcp(stream, query, sender, asker)
+    async def _serve_connection(self, accepted: socket.socket, sender: str, scope: trio.CancelScope) -> None:
+        with accepted, scope, suppress(OSError):
+            async with trio.SocketStream(trio.socket.from_stdlib_socket(accepted)) as stream:
+                await self._answer_all(Connection(stream, scope), sender, scope)
         self._connections.pop(scope, None)
 
-    async def _answer_over_tcp(self, stream: trio.SocketStream, query: bytes, sender: str, asker: Asker) -> None:
+    async def _answer_all(self, connection: Connection, sender: str, scope: trio.CancelScope) -> None:
+        async def answer_later(query: bytes, asker: Asker, why: NoAnswer) -> None:
+            try:
+                await connection.send(await self._at_last(query, sender, asker, why, over_tcp=True))
+            finally:
+                self._waiting -= 1
+
+        async with trio.open_nursery() as nursery:
+            while is_query(query := await connection.receive()):
+                if scope in self._connections:
+                    self._connections[scope] = self._connections.pop(scope)
+                self._expire()
+                if (asker := self._askers.at(sender)) is None:
+                    break
+                answer = self._at_once(query, asker, over_tcp=True)
+                if isinstance(answer, bytes):
+                    await self._send_at_once(connection, answer)
+                elif self._waiting >= WAITING_MAX:
+                    await self._send_at_once(connection, failure(query, SERVFAIL))
+                else:
+                    self._waiting += 1
+                    nursery.start_soon(answer_later, query, asker, answer)
+
+    async def _send_at_once(self, connection: Connection, answer: bytes) -> None:
+        """A stop waits for this answer, too."""
         self._waiting += 1
         try:
-            answer = self._at_once(query, asker, over_tcp=True)
-            if isinstance(answer, NoAnswer):
-                answer = await self._at_last(query, sender, asker, answer, over_tcp=True)
-            with trio.fail_after(IDLE_S):
-                await send_message(stream, answer)
+            await connection.send(answer)
         finally:
             self._waiting -= 1
+
+
+def _is_short_name(query: bytes) -> bool:
+    """Whether the name has no dot, so that a container may get it at any moment."""
+    question = read_question(query)
+    return question is not None and question.name != "" and "." not in question.name

@@ -16,12 +16,15 @@ A, NS, SOA, PTR, AAAA, OPT, ANY = 1, 2, 6, 12, 28, 41, 255
 IN = 1
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED, BADVERS = 0, 1, 2, 3, 4, 5, 16
 QR, OPCODE, AA, TC, RD, RA = 0x8000, 0x7800, 0x0400, 0x0200, 0x0100, 0x0080
+CODE = 0x000F
 
 HEADER = struct.Struct("!5H")
 """After the id: the flags, and how many entries each section has."""
 QUESTION = struct.Struct("!HH")
 RECORD = struct.Struct("!HHHIH")
 """With a pointer as its name."""
+FIELDS = struct.Struct("!HHIH")
+"""What follows the name of a record: its kind, class and lifetime, and the size of its data."""
 EDNS = struct.Struct("!BHHBBHH")
 """The root, OPT, the size of answers, the upper bits of the code, the version, flags, and the size of options."""
 POINTER = 0xC000
@@ -56,7 +59,7 @@ class Reply:
             size = TCP_BYTES if over_tcp else question.edns_bytes or PLAIN_BYTES
             room = size - HEADER_BYTES - len(question.section) - len(self._tail)
             self._fit = min(len(records), room // max(map(len, records)))
-        flags = QR | RA | (question.flags & RD) | (code & 0xF)
+        flags = QR | RA | (question.flags & RD) | (code & CODE)
         flags |= AA * (code in (NOERROR, NXDOMAIN)) | TC * (self._fit < len(records))
         self._head = HEADER.pack(flags, 1, self._fit, bool(authority), bool(question.edns_bytes)) + question.section
 
@@ -103,13 +106,34 @@ def has_loopback(answer: bytes) -> bool:
             at = _behind_name(answer, at) + QUESTION.size
         for _ in range(answers):
             at = _behind_name(answer, at)
-            _, kind, _, _, size = RECORD.unpack_from(answer, at - 2)
-            at += RECORD.size - 2 + size
+            kind, _, _, size = FIELDS.unpack_from(answer, at)
+            at += FIELDS.size + size
             if (kind == A and answer[at - size] == 127) or (
                 kind == AAAA and int.from_bytes(answer[at - size : at]) == 1
             ):
                 return True
     return False
+
+
+def with_brief_denial(answer: bytes) -> bytes:
+    """Let another server's "no such name" or "no such record" live no longer than our own answers.
+
+    The records of the authority section have that lifetime (RFC 2308). Signatures allow a shorter one.
+    """
+    changed = bytearray(answer)
+    with suppress(IndexError, struct.error):
+        flags, questions, answers, authorities, _ = HEADER.unpack_from(answer, 2)
+        if answers and flags & CODE != NXDOMAIN:
+            return answer
+        at = HEADER_BYTES
+        for _ in range(questions):
+            at = _behind_name(answer, at) + QUESTION.size
+        for _ in range(answers + authorities):
+            at = _behind_name(answer, at)
+            kind, class_, lifetime_s, size = FIELDS.unpack_from(answer, at)
+            FIELDS.pack_into(changed, at, kind, class_, min(lifetime_s, TTL_S), size)
+            at += FIELDS.size + size
+    return bytes(changed)
 
 
 def _behind_name(packet: bytes, at: int) -> int:

@@ -82,6 +82,27 @@ def test_the_hosts_questions_never_go_to_a_server_on_the_host(site: Site, tmp_pa
         assert host.run(str(program), OUTSIDE).split() == [OUTSIDE_ADDRESS]
 
 
+def test_names_below_a_name_hide_no_outside_name_from_a_search(site: Site, tmp_path: Path) -> None:
+    host, _ = site.machines
+    host.launch(*DNS, "--dns-upstream", UPSTREAM)
+    host.cli("allocate", "c1", "--label", "dns=db.www")
+    host.write("/etc/resolv.conf", f"nameserver {SERVER}\nsearch ringipam.internal example.org\n")
+    until("the name is there", lambda: short(host.run, "db.www.ringipam.internal"))
+
+    for program in build_lookers(tmp_path / "lookers").values():
+        assert host.run(str(program), "www").split() == [OUTSIDE_ADDRESS]
+
+
+def test_the_servers_address_comes_back_whenever_it_is_deleted(site: Site) -> None:
+    host, _ = site.machines
+    host.launch(*DNS)
+
+    for _ in range(2):
+        host.run("ip", "address", "del", f"{SERVER}/32", "dev", "lo")
+        until("the address is back", lambda: SERVER in host.run("ip", "address", "show", "lo"))
+        assert short(host.run, OUTSIDE) == [OUTSIDE_ADDRESS]
+
+
 def test_a_wrong_upstream_server_gets_one_line(site: Site) -> None:
     for servers in ["name.example"], ["0.0.0.0"], [SERVER], [UPSTREAM] * 4:
         command = site.machines[0].command(*DNS, "--insecure", *(f"--dns-upstream={one}" for one in servers))

@@ -11,7 +11,7 @@ import dns.rrset
 import pytest
 
 from ringipam.features.dns.answers import Answers, NoAnswer
-from ringipam.features.dns.wire import Reply, failure, has_loopback, is_query
+from ringipam.features.dns.wire import Reply, failure, has_loopback, is_query, with_brief_denial
 from ringipam.model.address import parse_address, parse_cidr
 
 
@@ -71,7 +71,9 @@ def ask(answers: Answers, name: str, kind: str = "A", seen: Known | None = KNOWN
         ("7." + "0." * 29 + "d.f.ip6.arpa", "PTR", "NOERROR", ["web.ringipam.internal."]),
         ("9.0.32.10.in-addr.arpa", "PTR", "NXDOMAIN", []),
         ("lb._dns-sd._udp.0.0.32.10.in-addr.arpa", "PTR", "NXDOMAIN", []),
-        ("org.ringipam.internal", "A", "NOERROR", []),
+        ("org.ringipam.internal", "A", "NXDOMAIN", []),
+        ("org.ringipam.internal", "AAAA", "NXDOMAIN", []),
+        ("org.ringipam.internal", "NS", "NOERROR", []),
         ("web\\.x.ringipam.internal", "A", "NXDOMAIN", []),
         ("33.10.in-addr.arpa", "NS", "NOERROR", []),
     ],
@@ -137,6 +139,35 @@ def test_a_loopback_address_is_found_behind_an_alias(kind: str, address: str, is
     answer.answer.append(dns.rrset.from_text("host.example.org.", 1, "IN", kind, address))
 
     assert (has_loopback(answer.to_wire()), has_loopback(answer.to_wire()[:40])) == (is_loopback, False)
+
+
+def test_a_resolver_that_walks_down_label_by_label_passes_a_name_with_names_below_it(answers: Answers) -> None:
+    found = ask(answers, "org.ringipam.internal", flags=0)
+
+    assert (found.rcode(), found.answer) == (dns.rcode.NOERROR, [])
+
+
+@pytest.mark.parametrize("code", [dns.rcode.NXDOMAIN, dns.rcode.NOERROR])
+def test_a_shortened_denial_differs_only_in_its_lifetime(code: int) -> None:
+    """`app` is also a top-level domain, so its answer is empty."""
+    denial = dns.message.make_response(dns.message.make_query("app", "A", want_dnssec=True))
+    denial.set_rcode(code)
+    denial.want_dnssec()
+    denial.authority.append(dns.rrset.from_text("app.", 900, "IN", "SOA", "a.app. b.app. 1 1800 900 604800 900"))
+    denial.authority.append(dns.rrset.from_text("app.", 900, "IN", "NSEC", "b.app. NS SOA"))
+    packet = denial.to_wire()
+    for records in denial.authority:
+        records.ttl = 1
+
+    assert with_brief_denial(packet) == denial.to_wire()
+    assert [len(with_brief_denial(packet[:size])) for size in range(len(packet))] == list(range(len(packet)))
+
+
+def test_an_answer_with_an_address_keeps_its_lifetime() -> None:
+    found = dns.message.make_response(dns.message.make_query("printer", "A"))
+    found.answer.append(dns.rrset.from_text("printer.", 900, "IN", "A", "192.168.1.9"))
+
+    assert with_brief_denial(found.to_wire()) == found.to_wire()
 
 
 def test_an_error_is_made_for_any_query() -> None:
