@@ -176,6 +176,8 @@ class DnsRecordDict(TypedDict):
     """The host that has the address; empty for users, machines and groups."""
     reachable: bool
     """If false, the record is used only while no other host has the name."""
+    healthy: bool
+    """If false, the record is used only while no healthy container has the name."""
 
 
 class NamesDict(TypedDict):

@@ -89,7 +89,7 @@ if "virtual" in FEATURES:
 if "dns" in FEATURES:
     from ringipam.features.dns import messages as names
 
-    records, parts = some(st.builds(names.Record, words, widths)), st.integers(0, 20)
+    records, parts = some(st.builds(names.Record, words, widths, st.booleans(), st.booleans())), st.integers(0, 20)
     BODIES |= {
         names.NamesWanted: st.builds(names.NamesWanted, numbers, counts),
         names.NamesChanged: st.builds(names.NamesChanged, numbers, counts, records, records),

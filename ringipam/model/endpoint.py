@@ -14,3 +14,5 @@ class Endpoint(NamedTuple):
     """All addresses of the container."""
     is_internal: bool = False
     """Whether the engine closes this network to the outside."""
+    is_unhealthy: bool = False
+    """Whether the container fails its health check."""

@@ -38,6 +38,8 @@ NEVER = "0001-01-01T00:00:00Z"
 EVENTS = "/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D"
 CHANGES = "start", "die", "died", "destroy", "remove", "rename", "connect", "disconnect"
 """In the terms of Docker and of Podman."""
+HEALTH_CHANGES = "health_status", "pause"
+"""Podman reports each health check, and Docker each new result. Docker calls a paused container unhealthy."""
 
 T = TypeVar("T")
 
@@ -199,6 +201,11 @@ class Engine:
             found.append(Running(_get(one, "Id", str), names, frozenset(_endpoints(one))))
         return found
 
+    async def unhealthy(self) -> set[str]:
+        """Return the running containers that fail their health check. Podman's list shows that only by this filter."""
+        listed = await self._list(f"/containers/json?{_filters(health=['unhealthy'])}")
+        return {_get(container, "Id", str) for container in listed}
+
     async def names(self, container: str) -> dict[int, Endpoint]:
         """Return each address of a container. Its names are its own, and its host name with a final dot."""
         shown = await self._find(f"/containers/{quote(container, safe='')}/json") or {}
@@ -225,8 +232,8 @@ class Engine:
             return {}
 
     def changes(self) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
-        """Yield the events from now on after which `running` may differ."""
-        return self._api.stream(f"/events?filters={quote(encode({'event': CHANGES}), safe='')}")
+        """Yield the events from now on after which `running` or `unhealthy` may differ."""
+        return self._api.stream(f"/events?{_filters(event=[*CHANGES, *HEALTH_CHANGES])}")
 
     async def _list(self, target: str) -> list[object]:
         return _parse(list, await self._api.get(target))
@@ -279,6 +286,16 @@ def read_event(line: bytes) -> tuple[str, str]:
             return (container, action) if CONTAINER_ID.fullmatch(container) else ("", "")
         case _:
             return "", ""
+
+
+def is_about_health(event: bytes) -> bool:
+    """Whether an event of `changes` leaves `running` as it is. Docker appends the result: `health_status: healthy`."""
+    _, action = read_event(event)
+    return action.startswith(HEALTH_CHANGES)
+
+
+def _filters(**values: list[str]) -> str:
+    return f"filters={quote(encode(values), safe='')}"
 
 
 def _root(info: object) -> str:

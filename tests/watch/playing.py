@@ -20,6 +20,8 @@ class FakeEngine:
         self.root = "/var/lib/docker"
         self.states: dict[str, str] = {}
         self.network_modes: dict[str, str] = {}
+        self.addresses: dict[str, str] = {}
+        self.unhealthy: set[str] = set()
         self.heads_at_once = True
         """If False, an event stream begins with its first event, as with Podman."""
         self.instead: dict[str, tuple[int, bytes]] = {}
@@ -77,7 +79,7 @@ class FakeEngine:
                 if path == "/events" and path not in self.instead:
                     await self._follow(stream)
                 else:
-                    status, body = await self._answer(path)
+                    status, body = await self._answer(path, target)
                     head = f"HTTP/1.1 {status} Said\r\nContent-Length: {len(body)}\r\n\r\n"
                     await stream.send_all(head.encode() + body)
 
@@ -90,7 +92,7 @@ class FakeEngine:
         finally:
             self._streams.discard(stream)
 
-    async def _answer(self, path: str) -> tuple[int, bytes]:
+    async def _answer(self, path: str, target: str) -> tuple[int, bytes]:
         if path in self.instead:
             return self.instead[path]
         if path == "/info":
@@ -104,8 +106,10 @@ class FakeEngine:
                     "Names": [f"/name-{one[:4]}"],
                     "State": state,
                     "HostConfig": {"NetworkMode": self.network_modes.get(one, "none")},
+                    "NetworkSettings": self._network_settings(one),
                 }
                 for one, state in self.states.items()
+                if "unhealthy" not in target or one in self.unhealthy
             ]
             return 200, json.dumps(listed).encode()
         if self.holding is not None:
@@ -113,7 +117,13 @@ class FakeEngine:
         container = next((one for one in self.states if one.startswith(path.split("/")[2])), None)
         if container is None:
             return 404, b'{"message":"No such container"}'
-        return 200, json.dumps({"Id": container, "State": {"Status": self.states[container]}}).encode()
+        state = {"Status": self.states[container]}
+        shown = {"Id": container, "State": state, "NetworkSettings": self._network_settings(container)}
+        return 200, json.dumps(shown).encode()
+
+    def _network_settings(self, container: str) -> dict[str, object]:
+        networks = {"web": {"IPAddress": self.addresses[container]}} if container in self.addresses else {}
+        return {"Networks": networks}
 
 
 def event(container: str, action: str) -> bytes:

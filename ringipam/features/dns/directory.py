@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import product
 from typing import NamedTuple
 
 from ringipam.core.part import Messages, Part, Verbs
@@ -116,12 +117,15 @@ class Directory(Part):
         return _Seen(self, Sight.of(addresses, self._networks(self.shared), lambda at: bool(self.ranges.of(at))))
 
     def addresses(self, name: str, sight: Sight = PLAIN) -> set[int]:
+        """Unhealthy containers count only if there are no others: a wrong health check must not end a service."""
         networks, (short, _, last) = self._networks(self.shared), name.rpartition(".")
         found = {entry for entry in self._by_name.get(name, ()) if self._is_found(entry, sight)}
         for entry in self._by_name.get(short, ()) if networks else ():
             if (network := networks.of(entry[1].address)).lower() == last and sight.finds_in(network):
                 found.add(entry)
-        return {record.address for record in self._current(found)}
+        records = self._current(found)
+        healthy = {record.address for record in records if not record.is_unhealthy}
+        return healthy or {record.address for record in records}
 
     def names(self, address: int, sight: Sight = PLAIN) -> list[str]:
         """A host name comes first, and aliases come last. Only a host name is published with a final dot."""
@@ -173,10 +177,15 @@ class Directory(Part):
             entries = [
                 one for one in self._by_address.get(verb.address, ()) if not verb.own or one[0] in (self.me, LASTING)
             ]
-        found = {(name, one.address, peer) for peer, one in entries if sought in (name := self._relative(one))}
+        found = {
+            (name, record.address, peer, not record.is_unhealthy)
+            for peer, record in entries
+            if sought in (name := self._relative(record))
+        }
         shown = sorted(found)[: verb.limit or None]
         records = [
-            DnsRecordReport(name, address_text(at), name_of(peer), self._is_there(peer)) for name, at, peer in shown
+            DnsRecordReport(name, address_text(address), name_of(peer), self._is_there(peer), is_healthy)
+            for name, address, peer, is_healthy in shown
         ]
         serving = self._serving
         report = NamesReport(serving.domain, serving.server, records, serving.only_local_servers(), serving.docker_api)
@@ -275,8 +284,7 @@ class Directory(Part):
 
     def _change(self, peer: str, added: Iterable[Record], removed: Iterable[Record]) -> None:
         records = self._tables[peer].records
-        # A host of release 0.4 passes a record on without the mark of an alias.
-        for record in records.intersection(one._replace(is_alias=mark) for one in removed for mark in (False, True)):
+        for record in records.intersection(form for gone in removed for form in _with_any_marks(gone)):
             records.remove(record)
             name = self._relative(record)
             self._by_name[name].remove((peer, record))
@@ -297,6 +305,12 @@ class Directory(Part):
                 self._by_address.setdefault(record.address, set()).add(entry)
                 for ending in _endings(name):
                     self._below.setdefault(ending, set()).add(name)
+
+
+def _with_any_marks(record: Record) -> Iterator[Record]:
+    """A host of an older release passes a record on without the marks that it does not know."""
+    for is_alias, is_unhealthy in product((False, True), repeat=2):
+        yield Record(record.name, record.address, is_alias, is_unhealthy)
 
 
 def _endings(name: str) -> Iterator[str]:

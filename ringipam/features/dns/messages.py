@@ -16,6 +16,8 @@ class Record(NamedTuple):
     address: Wide
     is_alias: Added[bool] = False
     """Release 0.4 neither sends nor reads it."""
+    is_unhealthy: Added[bool] = False
+    """Release 0.5 neither sends nor reads it."""
 
 
 Records = Annotated[tuple[Record, ...], PAGE]

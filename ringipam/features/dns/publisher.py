@@ -157,7 +157,7 @@ class Publisher(Part):
         self._pushing.within(max(0, self._pushed_ms + PUSH_MS - self.effects.now))
 
     def _push(self) -> None:
-        added, removed = self._update()
+        added, removed = _replacements_first(*self._update())
         for first in range(0, max(len(added), len(removed)), PAGE):
             self._version, self._pushed_ms = self._version + 1, self.effects.now
             part = slice(first, first + PAGE)
@@ -202,7 +202,8 @@ class Publisher(Part):
         if lease is None or (endpoint.is_internal and not self._networks(self.shared).of(address)):
             return set()
         names = names_of(lease, self._given) | valid(endpoint.names)
-        return {Record(name, address, name not in names) for name in names | valid(endpoint.aliases)}
+        all_names = names | valid(endpoint.aliases)
+        return {Record(name, address, name not in names, endpoint.is_unhealthy) for name in all_names}
 
     # ── the daemon ───────────────────────────────────────────────────────────────────────────────
 
@@ -231,6 +232,19 @@ class Publisher(Part):
             if lease != self.leases.by_number[lease.lease]:
                 self.table.relabel(lease)
         self.effects.reply(request, None)
+
+
+def _replacements_first(added: list[Record], removed: list[Record]) -> tuple[list[Record], list[Record]]:
+    """Give the old and the new form of a record the same place in both lists, so that one message has both.
+
+    A removal ignores the marks of a record. In a later message, it would remove the new form.
+    """
+    replaced = {(new.name, new.address) for new in added} & {(old.name, old.address) for old in removed}
+
+    def place(record: Record) -> tuple[bool, int, str]:
+        return (record.name, record.address) not in replaced, record.address, record.name
+
+    return sorted(added, key=place), sorted(removed, key=place)
 
 
 def _renamed(lease: Lease, verb: ChangeNames) -> Lease:

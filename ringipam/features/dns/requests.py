@@ -17,6 +17,7 @@ class DnsRecordReport(Report):
     address: str
     host: Annotated[str, about("The host that has the address; empty for users, machines and groups.")]
     reachable: Annotated[bool, about("If false, the record is used only while no other host has the name.")]
+    healthy: Annotated[bool, about("If false, the record is used only while no healthy container has the name.")]
 
 
 class NamesReport(Report):

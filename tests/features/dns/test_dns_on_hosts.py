@@ -168,6 +168,14 @@ def test_containers_of_podman_and_pods_find_each_other(site: Site) -> None:
     until("the pod has its name", lambda: short(h2.run, f"api.shop.{DOMAIN}") == [pod])
     assert first.pings("front", "api.shop")
 
+    checked = "--network-alias", "app", "--health-cmd", "busybox test ! -e /sick", "--health-interval", "disable"
+    started = [second.run(name, *checked, "--health-retries", "1", network="web") for name in ("well", "sick")]
+    replicas = [address.partition("/")[0] for address in started]
+    until("both replicas are answered", lambda: short(h1.run, "app") == sorted(replicas))
+    second("exec", "sick", "busybox", "touch", "/sick")
+    second("healthcheck", "run", "sick", check=False)
+    until("the unhealthy replica is left out", lambda: short(h1.run, "app") == replicas[:1], 20)
+
     second("rm", "--force", "--time=0", "back")
     until("the name is gone", lambda: "NXDOMAIN" in dig(h1.run, f"back.{DOMAIN}"))
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from resolving import OUTSIDE, OUTSIDE_ADDRESS, SERVER, dig, upstream
+from resolving import OUTSIDE, OUTSIDE_ADDRESS, SERVER, dig, short, upstream
 from support.lookers import build_lookers
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "docker"))
@@ -170,6 +170,29 @@ def test_the_file_of_docker_keeps_all_else_and_the_operators_bridge_is_left_alon
     left = {"dns": ["198.51.100.1", "198.51.100.2"], "bip": "172.17.0.1/16"}  # no Docker has run with that yet
     assert json.loads(host.enter("cat", CONFIG)) == json.loads(mine[1:]) | left
     assert host.enter("ls", "/etc/docker").split() == ["daemon.json"]
+
+
+@pytest.mark.parametrize("lab", [1], indirect=True)
+def test_a_replica_leaves_the_answers_while_docker_calls_it_unhealthy(lab: DockerLab) -> None:
+    (host,) = lab.hosts
+    host.start_docker(is_plain=True)
+    host.import_image()
+    host.network("web")
+    check = "--health-cmd", "busybox test ! -e /sick", "--health-interval", "200ms", "--health-retries", "1"
+    for name in "well", "sick":
+        start(host, "--name", name, "--network", "web", "--network-alias", "app", *check)
+    well, sick = host.address("well", "web"), host.address("sick", "web")
+
+    def is_answered(*addresses: str) -> bool:
+        return short(host.enter, "app.weave.local") == sorted(addresses)
+
+    until("both are answered", lambda: is_answered(well, sick), 60)
+    host.docker("exec", "sick", "busybox", "touch", "/sick")
+    until("the unhealthy one is left out", lambda: is_answered(well), 20)
+    assert short(host.enter, "-x", sick) == ["sick.weave.local."]
+
+    host.docker("exec", "sick", "busybox", "rm", "/sick")
+    until("it is back", lambda: is_answered(well, sick), 20)
 
 
 @pytest.mark.parametrize("lab", [2], indirect=True)

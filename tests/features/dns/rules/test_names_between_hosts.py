@@ -11,7 +11,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.core.events import Send
 from ringipam.errors import NotFoundError
 from ringipam.features.dns import publisher
-from ringipam.features.dns.messages import PAGE, NamesChanged, NamesPage, NamesWanted
+from ringipam.features.dns.messages import PAGE, NamesChanged, NamesPage, NamesWanted, Record
 from ringipam.features.dns.requests import AwaitNamesWanted, ChangeNames, NameContainers, ServeNames, ShowNames
 from ringipam.model.attachment import HOST_NAME, NAMESPACE, POD
 from ringipam.model.endpoint import Endpoint
@@ -105,6 +105,69 @@ def test_a_silent_host_keeps_its_names_until_it_is_removed_but_a_reachable_one_c
     answer(world, "h1", RemovePeers(("h3",), 30_000, off=True))
     world.run_for(AGREED_MS)
     assert names(world) == {"web"}
+
+
+def replica(world: World, host: str, address: int, *, is_unhealthy: bool) -> None:
+    endpoint = Endpoint(frozenset({f"app-{host}"}), frozenset({"app"}), is_unhealthy=is_unhealthy)
+    answer(world, host, NameContainers({address: endpoint}))
+    world.run_for(AGREED_MS)
+
+
+def test_an_unhealthy_replica_is_answered_only_if_all_are_unhealthy() -> None:
+    world = cluster()
+    lookups = serve(world)
+    second, third = start(world, "h2", "_"), start(world, "h3", "_")
+    replica(world, "h2", second, is_unhealthy=False)
+    replica(world, "h3", third, is_unhealthy=False)
+    assert lookups.addresses("app") == {second, third}
+
+    replica(world, "h3", third, is_unhealthy=True)
+    assert lookups.addresses("app") == {second}
+    assert (lookups.addresses("app-h3"), lookups.name(third)) == ({third}, "app-h3")
+    records = answer(world, "h1", ShowNames("app"))["records"]
+    assert {(record["host"], record["healthy"]) for record in records} == {("h2", True), ("h3", False)}
+
+    replica(world, "h2", second, is_unhealthy=True)
+    assert lookups.addresses("app") == {second, third}
+
+    replica(world, "h3", third, is_unhealthy=False)
+    assert lookups.addresses("app") == {third}
+
+    world.crash("h3")
+    world.run_for(15_000)
+    assert lookups.addresses("app") == {second}, "a silent host comes last"
+
+
+def test_no_name_is_lost_if_more_containers_change_than_one_message_holds() -> None:
+    world = cluster()
+    serve(world)
+    block = leased(answer(world, "h2", AllocateBlock("b", 21, None, 5_000)))
+    before = {block.at + number: Endpoint(frozenset({f"c{number}"})) for number in range(1, PAGE + 20)}
+    answer(world, "h2", NameContainers(before))
+    world.run_for(AGREED_MS)
+
+    after = {address: before[address]._replace(is_unhealthy=True) for address in list(before)[10:]}
+    answer(world, "h2", NameContainers(after))
+    world.run_for(AGREED_MS)
+
+    assert names(world) == {name for endpoint in after.values() for name in endpoint.names}
+
+
+def test_a_record_is_removed_although_an_older_relay_has_dropped_its_marks(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = cluster()
+    lookups = serve(world)
+    address = start(world, "h2", "_")
+    replica(world, "h2", address, is_unhealthy=True)
+    assert lookups.addresses("app") == {address}
+
+    def relayed(nonce, version, added, removed) -> NamesChanged:
+        return NamesChanged(nonce, version, added, tuple(Record(record.name, record.address) for record in removed))
+
+    monkeypatch.setattr(publisher, "NamesChanged", relayed)
+    answer(world, "h2", NameContainers({}))
+    world.run_for(AGREED_MS)
+
+    assert names(world) == set()
 
 
 @pytest.mark.parametrize("changes", [3, 2 * publisher.CHANGES_KEPT])
