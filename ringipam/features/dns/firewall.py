@@ -6,8 +6,10 @@ import re
 import subprocess
 from contextlib import suppress
 
+from ringipam.kernel.bans import without_bans
 from ringipam.terminal.programs import find_program
 
+PORT = 53
 WAIT_S = 10
 OF_IPTABLES = r"^-P INPUT DROP|^-A INPUT .*-j (DROP|REJECT)|^-A \S+ -j (DROP|REJECT)"
 """In the chains that INPUT calls, only rules without a condition count. Others ban single senders."""
@@ -21,14 +23,14 @@ def opening_rule(server: str) -> str:
     """Return the command that opens the firewall for the server, or "" if nothing seems to drop its packets."""
     for program in "iptables", "iptables-legacy":
         chains: dict[str, str] = {}
-        for rule, chain in re.findall(r"^(-[PA] (\S+).*\n)", _output(program, "--list-rules"), re.MULTILINE):
+        for rule, chain in re.findall(r"^(-[PA] (\S+).*\n)", _rules(program, "--list-rules"), re.MULTILINE):
             chains[chain] = chains.get(chain, "") + rule
         rules = _reached(chains, "INPUT")
         if re.search(OF_IPTABLES, rules, re.MULTILINE) and not _is_open(rules, server):
             if "-A INPUT -j ufw-" in rules:
                 return f"ufw allow to {server} port 53"
             return "; ".join(f"{program} -I INPUT -d {server} -p {one} --dport 53 -j ACCEPT" for one in ("udp", "tcp"))
-    for family, table, rules in TABLE.findall(_output("nft", "--terse", "list", "ruleset")):
+    for family, table, rules in TABLE.findall(_rules("nft", "--terse", "list", "ruleset")):
         # firewalld accepts all that comes from the zone of Docker's bridges.
         if table.startswith("ringipam") or "chain filter_IN_docker" in rules:
             continue
@@ -64,8 +66,9 @@ def _is_open(rules: str, server: str) -> bool:
     return False
 
 
-def _output(program: str, *arguments: str) -> str:
+def _rules(program: str, *arguments: str) -> str:
     with suppress(OSError, subprocess.TimeoutExpired):
         command = find_program(program) or program, *arguments
-        return subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False).stdout
+        listing = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False).stdout
+        return without_bans(listing, PORT)
     return ""

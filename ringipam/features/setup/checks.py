@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from ringipam.errors import RequestError
+from ringipam.kernel.bans import without_bans
 from ringipam.kernel.links import links
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.pings import Outcome, Ping, icmp_packet, ping_all
@@ -108,7 +109,7 @@ def firewall_warnings(protocol: str) -> list[str]:
     for command, filters in FIREWALLS.items():
         with suppress(OSError, subprocess.TimeoutExpired):
             rules = subprocess.run(command, capture_output=True, text=True, timeout=10, check=False).stdout
-            if re.search(filters, rules, re.DOTALL) and not is_opened(rules, protocol):
+            if re.search(filters, without_bans(rules, PORT_DEFAULT), re.DOTALL) and not is_opened(rules, protocol):
                 port = f"{PORT_DEFAULT}/{protocol}"
                 return [
                     f"this host's firewall has no rule that accepts {protocol.upper()} port {PORT_DEFAULT}, so other"
