@@ -31,6 +31,8 @@ class Filter(NamedTuple):
     """The addresses of the hosts that filter too."""
     uplinks: Collection[str] = ()
     """The interfaces that lead to other hosts."""
+    all_hosts: Collection[int] = ()
+    """The known addresses of all hosts, also of those that do not filter, and those outside the tunnels."""
 
     def chain(self) -> str:
         """Return the content of the table, or "" if there is no network."""
@@ -49,11 +51,20 @@ class Filter(NamedTuple):
         return "\n".join(("chain networks {", *rules, "}"))
 
     def _forged(self, family: int) -> Iterator[str]:
-        """A container must not pose as a member. Its host knows where the source really is."""
-        if inside := self._inside(family):
-            names = members(json.dumps(name, ensure_ascii=False) for name in sorted(self.uplinks))
-            local = f" iifname != {names}" if self.uplinks else ""
-            yield f"{PROTOCOLS[family]} daddr {inside}{local} fib saddr . iif oif missing drop"
+        """A container must not pose as a member. Its host knows where the source really is.
+
+        The host does not know that on a second uplink whose answers are routed by marks. So a stranger's packets for a
+        published port are not checked. Those that claim to be from a container or a host still are.
+        """
+        ip = PROTOCOLS[family]
+        if not (inside := self._inside(family)):
+            return
+        hosts = [(host, host + 1) for host in (*self.hosts, *self.all_hosts)]
+        ours = _spans(merged([*self.ranges, *self._subnets(), *hosts]), family)
+        yield f"ct status dnat {ip} saddr != {ours} fib saddr type != local accept"
+        names = members(json.dumps(name, ensure_ascii=False) for name in sorted(self.uplinks))
+        local = f" iifname != {names}" if self.uplinks else ""
+        yield f"{ip} daddr {inside}{local} fib saddr . iif oif missing drop"
 
     def _new(self, family: int) -> Iterator[str]:
         ip, hosts = PROTOCOLS[family], sorted(host for host in self.hosts if family_of(host) == family)
@@ -68,7 +79,10 @@ class Filter(NamedTuple):
             yield f"{ip} saddr {inside} {ip} daddr {containers} drop"
 
     def _inside(self, family: int) -> str:
-        return _spans(merged(subnet.range for subnet in chain(*self.networks.subnets.values())), family)
+        return _spans(merged(self._subnets()), family)
+
+    def _subnets(self) -> list[Range]:
+        return [subnet.range for subnet in chain(*self.networks.subnets.values())]
 
 
 def _spans(spans: Iterable[Range], family: int) -> str:

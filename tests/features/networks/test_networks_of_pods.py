@@ -6,6 +6,7 @@ The tests share three hosts. h3 lacks the program `nft`.
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import signal
 import sys
@@ -230,3 +231,7 @@ def test_tunnels_keep_the_same_pods_and_hosts_apart(tmp_path: Path) -> None:
         left_out = Box("h3", h3.inside)
         left_out.await_reach(*pods["plain2"].addresses)
         assert open_among([(left_out, pods["shop2"])]) == []
+
+        # Nobody can claim a host's own address for a published port, although the filter does not let that address in.
+        unchecked = re.findall(r"ct status dnat ip saddr != .*", h1.run("nft", "list", "table", *TABLE))
+        assert h3.address in unchecked[0]
