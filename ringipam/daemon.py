@@ -195,7 +195,9 @@ async def _open_api(config: Config, host: Host, asker: Asker) -> AsyncIterator[N
     rotated = ReloadedFiles("the credentials of --http", access.files(config), lambda _: access.read_access(config))
     host.warn_by(lambda: [*access.notice(config), *filter(None, [rotated.problem])])
     async with (
-        open_cni(config, host.asker, search_on=host.surroundings.search_on, resolver=host.dns) as cni,
+        open_cni(
+            config, host.asker, search_on=host.surroundings.search_on, resolver=host.dns, warn_by=host.warn_by
+        ) as cni,
         serve_api(
             asker,
             config.socket,

@@ -9,16 +9,19 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
-from daemons import until
+from daemons import until, warnings
 from engines import install_standard_plugins
 from lab import RINGIPAM, START_S, entering, run
 from libcni import Attachment, Runtime
 from machine import PLUGINS, Machine, Site, powered
+
+from ringipam.runtimes.cni import flushed
 
 pytestmark = [pytest.mark.root, pytest.mark.needs("iptables", "nft", "cni:ptp", "cni:bridge", "cni:portmap")]
 
@@ -138,6 +141,51 @@ def test_a_container_gets_the_mtu_and_can_keep_its_address_towards_the_outside(
     assert reaches_the_router("hidden") or until("the router answers", lambda: pings("hidden"))
     run(*entering(router.namespace), "ip", "route", "add", "10.32.0.0/24", "via", machine.address)
     until("the router answers", lambda: pings("own"))
+
+
+def test_with_tunnels_it_warns_that_containers_without_masquerading_do_not_reach_other_hosts(host: Installer) -> None:
+    assert host.warnings("--no-masquerade") == host.warnings("--tunnels") == []
+    assert "do not reach the other hosts' own addresses" in host.warning("--no-masquerade", "--tunnels")
+
+
+def test_status_names_the_containers_that_have_lost_their_rules_until_they_end(make_site: Callable[..., Site]) -> None:
+    (machine,) = make_site(1).machines
+    machine.launch()
+    host = healthy(machine)
+    ports = {"portMappings": [{"hostPort": 8080, "containerPort": 80, "protocol": "tcp"}]}
+    stop = {}
+
+    def start(container: str, *options: str, capabilities: dict[str, Any] | None = None) -> str:
+        host.answer(*options)
+        host.shell(f"ip netns add {container}")
+        runtime = Runtime(machine, json.loads(machine.run("cat", CONFLIST)))
+        attachment = Attachment(container, f"/run/netns/{container}", capabilities=capabilities or {})
+        stop[container] = partial(runtime.delete, attachment)
+        return runtime.add(attachment)["ips"][0]["address"].partition("/")[0]
+
+    def named() -> str:
+        return warnings(machine, "restart these containers").rpartition(": ")[2]
+
+    start("hidden")
+    start("published", "--no-masquerade", capabilities=ports)
+    start("plain", "--no-masquerade")
+    address = start("newer", "--no-masquerade")
+    rule = f"ip saddr {address} ip daddr != 10.32.0.0/24 masquerade"  # as plugins write it that use nftables
+    host.shell(f"nft 'table inet cni_plugins_masquerade {{ chain masq_checks {{ {rule}; }}; }}'")
+    memory = machine.data / flushed.FILE
+    until("the daemon has seen the rules", lambda: memory.exists() and len(memory.read_text().splitlines()) == 4)
+    assert named() == ""
+
+    host.shell("nft flush ruleset; iptables -t nat -F")
+    until("all that had rules are named", lambda: named() == "hidden, newer, published")
+    start("later")
+    stop["hidden"]()
+    machine.stop()
+    machine.launch()
+    until("the others are named after a restart", lambda: named() == "newer, published")
+    stop["newer"]()
+    stop["published"]()
+    until("the warning ends", lambda: named() == "")
 
 
 # ── runtimes ─────────────────────────────────────────────────────────────────────────────────────

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from http import HTTPStatus
 
@@ -16,6 +16,7 @@ from ringipam.runtimes.cni import reaper
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.call import parse_call
 from ringipam.runtimes.cni.errors import BAD_ENVIRONMENT, BUG, CniError
+from ringipam.runtimes.cni.flushed import FlushedContainers
 from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.plugin import Plugin
 from ringipam.runtimes.parents import SearchOn, search_nowhere
@@ -57,8 +58,12 @@ async def open_cni(
     check_interval_s: float = reaper.CHECK_INTERVAL_S,
     search_on: SearchOn = search_nowhere,
     resolver: Resolver | None = None,
+    warn_by: Callable[[Callable[[], list[str]]], None] | None = None,
 ) -> AsyncIterator[tuple[Route, ...]]:
-    """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone."""
+    """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone.
+
+    With `warn_by`, also watch the containers' rules in this host's firewall.
+    """
     attachments = Attachments(asker, machine)
     directory = config.cni_directory
     plugin = Plugin(attachments, directory, search_on, resolver)
@@ -70,5 +75,9 @@ async def open_cni(
         nursery.start_soon(plugin.tombstones.run)
         nursery.start_soon(plugin.leftovers.run)
         nursery.start_soon(reaper.Reaper(attachments, config.reap_after_s, check_interval_s).run)
+        if warn_by is not None:
+            flushed = FlushedContainers(attachments, config.data_dir)
+            warn_by(flushed.warnings)
+            nursery.start_soon(flushed.run)
         yield (route(plugin),)
         nursery.cancel_scope.cancel()

@@ -42,6 +42,8 @@ class Installation:
     ring: Ring
     plugins: Sequence[File] = ()
     """The standard plugins that the host lacks."""
+    has_tunnels: bool = False
+    """Whether the ring has tunnels, or is to have them."""
 
 
 def plan(
@@ -96,7 +98,7 @@ def plan(
         raise RequestError(
             f"{conflist.path} was changed by somebody: --force replaces it, --no-conflist installs only the plugin"
         )
-    return Installation(program, conflist, network, ring, plugins)
+    return Installation(program, conflist, network, ring, plugins, has_tunnels=for_tunnels or bool(ring.tunnel_mtu))
 
 
 def carry_out(installation: Installation) -> None:

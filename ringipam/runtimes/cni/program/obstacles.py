@@ -37,6 +37,11 @@ def obstacles(planned: Installation, bin_dir: Path, conf_dir: Path, socket: Path
     if network is not None:
         subnets = ring.subnets(network.subnets)
         found += _of_addresses(network, ring, subnets)
+        if planned.has_tunnels and not network.masquerades:
+            found.append(
+                "with tunnels, containers without masquerading do not reach the other hosts' own addresses: let them"
+                " call the addresses that `ringipam tunnels` shows on those hosts, or leave out --no-masquerade"
+            )
         if not in_container and all(engine.name != "k3s" for engine in users):  # k3s brings its own iptables
             found += _of_iptables(network, subnets, [one for engine in users for one in engine.bin_dirs])
         found += dropped(subnets, has_routes=ring.has_routes)
