@@ -8,6 +8,7 @@ import shlex
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -18,7 +19,7 @@ import yaml
 from daemons import until, warnings
 from engines import install_standard_plugins
 from lab import RINGIPAM, START_S, entering, run
-from libcni import Attachment, Runtime
+from libcni import Attachment, PluginError, Runtime
 from machine import PLUGINS, Machine, Site, powered
 
 from ringipam.runtimes.cni import flushed
@@ -179,6 +180,8 @@ def test_status_names_the_containers_that_have_lost_their_rules_until_they_end(m
     host.shell("nft flush ruleset; iptables -t nat -F")
     until("all that had rules are named", lambda: named() == "hidden, newer, published")
     start("later")
+    with suppress(PluginError):  # some releases of `ptp` miss their chain, after they have removed the interface
+        stop["hidden"]()
     stop["hidden"]()
     machine.stop()
     machine.launch()

@@ -234,4 +234,4 @@ def test_tunnels_keep_the_same_pods_and_hosts_apart(tmp_path: Path) -> None:
 
         # Nobody can claim a host's own address for a published port, although the filter does not let that address in.
         unchecked = re.findall(r"ct status dnat ip saddr != .*", h1.run("nft", "list", "table", *TABLE))
-        assert h3.address in unchecked[0]
+        assert re.search(r"\.77\.(3|2/31)\b", unchecked[0]), "nft may merge the addresses of h2 and h3"
