@@ -248,7 +248,9 @@ class Membership:
         if known is not None:
             if member.stamp <= known.stamp:
                 return None
-            if not member.address or member.address.startswith(":"):
+            # Behind NAT, each host sees another address. Here, the address that a direct link has shown is right.
+            is_seen_here = known.address and self.is_linked(member.peer)
+            if is_seen_here or not member.address or member.address.startswith(":"):
                 member = member._replace(address=known.address)
         self._store(member, now)
         self._watch(member, now)

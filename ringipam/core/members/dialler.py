@@ -3,8 +3,9 @@
     idle ── due ──▶ dialling ── greeted ──▶ linked ── the link ends ──▶ idle
 
 A target is an address from `launch` or `connect`, or the address of a member. A failed dial makes the target idle
-again, and doubles its delay up to a limit. A peer with a usable link is not dialled. `connect` and `forget` must never
-change who elects a new ring (safety.md S5).
+again, and doubles its delay up to a limit. A peer with a usable link is not dialled, not even at an address where it
+has never answered: a host behind NAT can only dial in. `connect` and `forget` must never change who elects a new ring
+(safety.md S5).
 """
 
 from __future__ import annotations
@@ -34,6 +35,8 @@ class _Target:
     dialling: bool = False
     peer: str = ""
     """The peer that last answered there."""
+    expected: str = ""
+    """A member that was linked when a dial to its address here failed."""
     logged: set[str] = field(default_factory=set)
     """Failures that were logged since a peer last answered. Each is logged only once."""
     is_guess: bool = False
@@ -105,7 +108,9 @@ class Dialler(Part):
         new = _Target(configured, self.effects.now + after_ms, self.settings.redial_min_ms)
         target = self.targets.setdefault(address, new)
         if configured:
-            target.configured, target.due_ms = True, self.effects.now
+            target.configured = True
+            target.due_ms = self.effects.now
+            target.expected = ""
         if self._idle(target):
             self._timer.within(target.due_ms - self.effects.now)
 
@@ -170,7 +175,7 @@ class Dialler(Part):
                 return
             address = self._address_of(peer)
             unknown = not address or address.startswith(":")
-            if address in self.targets and self.targets[address].peer in self._by_peer:
+            if address in self.targets and self._is_linked(self.targets[address]):
                 self.members.probe_soon(peer)  # another peer answers at its address: the host has a new identity
             elif not unknown:
                 self.add_target(address, configured=False)
@@ -189,7 +194,10 @@ class Dialler(Part):
         return [address for address in self._known_before if address not in self._overrides.forgotten]
 
     def _idle(self, target: _Target) -> bool:
-        return not target.dialling and target.peer not in self._by_peer
+        return not target.dialling and not self._is_linked(target)
+
+    def _is_linked(self, target: _Target) -> bool:
+        return target.peer in self._by_peer or target.expected in self._by_peer
 
     def _dial(self) -> None:
         for address, target in self.targets.items():
@@ -213,13 +221,26 @@ class Dialler(Part):
             target.accepts = event.has_connected
             self._back_off(target)
             self._timer.within(target.due_ms - self.effects.now)
-            self._warn(address, target, f"cannot reach {address}: {event.reason}")
+            if linked := self._linked_member_at(address):
+                self._reached(address)
+                target.expected = "" if self._needs_answer(target) else linked
+            else:
+                self._warn(address, target, f"cannot reach {address}: {event.reason}")
             if target.peer:
                 self.members.probe_soon(target.peer)
             else:
                 for member in self.members.all():
                     if member.address == address:
                         self.members.probe_soon(member.peer)
+
+    def _linked_member_at(self, address: str) -> str:
+        """Return a member with a usable link that is expected at an address, or ""."""
+        members = filter(None, map(self.members.get, self._by_peer))
+        return next((member.peer for member in members if self._is_at(member, address)), "")
+
+    def _needs_answer(self, target: _Target) -> bool:
+        """Whether this host waits to hear who is at a PEER's address. A similar name proves nothing (`given`)."""
+        return target.configured and (not self.possession.cluster or self.history.was_alone)
 
     def answered(self, peer: str, dialled: str, listens_at: str) -> None:
         """A peer's greeting was accepted. `dialled` is "" if the peer has dialled this host."""

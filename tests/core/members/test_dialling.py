@@ -89,3 +89,70 @@ def test_an_address_that_is_none_does_not_keep_another_from_being_forgotten() ->
     solo.answer(Connect("192.0.2.9:6783"))
 
     assert solo.answer(Forget("192.0.2.9")) is None
+
+
+def fail_dials(solo: Solo, address: str, seconds: int) -> int:
+    """Let each dial of an address fail for some time. Returns how many there were."""
+    failed = 0
+    for _ in range(seconds):
+        if address in solo.dialled:
+            solo.dialled.clear()
+            solo.step(DialFailed(address, "no route to host"))
+            failed += 1
+        solo.wait(1_000)
+    return failed
+
+
+def test_a_host_behind_nat_is_neither_dialled_nor_warned_of_while_it_is_linked() -> None:
+    solo = Solo()
+    solo.link(B)
+    solo.restart()
+    assert fail_dials(solo, f"{B}:6783", 5) > 1
+    assert "cannot reach" in solo.warnings()
+
+    solo.link(B)
+    solo.hear(B)
+
+    assert fail_dials(solo, f"{B}:6783", 20) == 1
+    assert "cannot reach" not in solo.warnings()
+
+    solo.replies.clear()
+    solo.unlink(B)
+
+    assert fail_dials(solo, f"{B}:6783", 5) > 1
+
+
+def test_a_linked_host_is_not_warned_of_under_its_name() -> None:
+    solo = Solo(dial=("b.example.org:6783",))
+    solo.link(B)
+
+    assert fail_dials(solo, "b.example.org:6783", 3)
+    assert "cannot reach" not in solo.warnings()
+
+
+def test_connect_dials_the_address_of_a_linked_host_again() -> None:
+    solo = Solo()
+    solo.link(B)
+    solo.restart()
+    solo.wait(3_000)
+    solo.link(B)
+    solo.hear(B)
+    assert fail_dials(solo, f"{B}:6783", 5) == 1
+
+    solo.answer(Connect(f"{B}:6783"))
+
+    assert solo.dialled == [f"{B}:6783"]
+
+
+def test_a_third_hosts_view_of_an_address_counts_only_without_a_direct_link() -> None:
+    solo = Solo()
+    solo.link(B)
+    solo.link(C)
+    seen_by_c = Member(B, "192.168.1.10:6783", 5, Health.ALIVE, ())
+
+    solo.receive(C, Rumour(1, (), (seen_by_c,)))
+    assert solo.peer.state.members.get(B) == seen_by_c._replace(address=f"{B}:6783")
+
+    solo.unlink(B)
+    solo.receive(C, Rumour(2, (), (seen_by_c._replace(incarnation=6),)))
+    assert solo.peer.state.members.get(B).address == seen_by_c.address
