@@ -132,6 +132,7 @@ def _remove(options: Namespace) -> None:
     print_change(options, {"removed": removed}, any((removed, had_tunnel, *had_rules)), text)
 
 
+CONNECT_AGAIN = "programs on the hosts themselves must connect again to the containers of other hosts"
 NEXT_STEPS = {
     "on": "if you use `ringipam cni install`, repeat it on each host, so that new containers get the tunnels' MTU",
     "off": "nothing between containers is encrypted now, and only hosts of one LAN have routes: see `ringipam routes`",
@@ -151,6 +152,7 @@ def _tunnels(options: Namespace) -> None:
     for text in () if options.json else done["warnings"]:
         warn(f"warning: {text}")
     if done["changed"] and not options.json:
+        warn(CONNECT_AGAIN)
         warn(NEXT_STEPS[done["state"]])
 
 

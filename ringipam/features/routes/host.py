@@ -29,6 +29,7 @@ from ringipam.features.routes.plan import Plan, Planner, Ring, TunnelEnd, own_si
 from ringipam.features.routes.report import MissingRoutes, route_report
 from ringipam.features.routes.requests import RoutesReport, ShowRoutes, ShowTunnels, TunnelsReport, WantedTunnels
 from ringipam.features.routes.rules import route_inputs
+from ringipam.features.routes.stranded import StrandedConnections
 from ringipam.features.routes.table import RouteTable, paced
 from ringipam.features.routes.tunnel import TunnelKeeper
 from ringipam.features.routes.tunnel_paths import Paths
@@ -64,7 +65,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     if keeper.mode == "off":
         tasks.append(keeper.remove_tunnel)
     else:
-        tasks.append(keeper.keep_routes)
+        tasks += [keeper.keep_routes, keeper.stranded.keep]
         # These can take long: name servers that do not answer, and the lock of iptables.
         tasks += [keeper.observers.names.keep, keeper.firewalls.keep_iptables, keeper.firewalls.keep_nftables]
     async with running(*tasks):
@@ -88,6 +89,7 @@ class RouteKeeper:
         self._entries = Entries(host.config.name, self._table)
         self.firewalls = Firewalls(self._problems, port)
         self.tunnel = TunnelKeeper(host, self._problems, self._news.wake)
+        self.stranded = StrandedConnections(host.table.netlink)
         self.observers = Observers(host, self._entries, self.tunnel.move, self._news.wake)
         self._planner = Planner(self.mode, port)
         self._plan = Plan()
@@ -198,6 +200,7 @@ class RouteKeeper:
         )
         if has_changed and self._plan.has_hosts_in_ranges:  # our own routes can then lead to another host
             self.observers.kernel.forget_ways()
+        self.stranded.follow(ring, self.tunnel.interface.index)
         self._missing.note(self._hosts_without_routes(), trio.current_time())
 
     async def _apply_new_plan(self, *, is_learning: bool) -> None:
