@@ -13,6 +13,7 @@ import socket
 import struct
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
@@ -267,8 +268,7 @@ class _InProgram(Device):
                 case "public_key":
                     peer = peers[bytes.fromhex(value)] = Peer()
                 case "endpoint":
-                    host, its_port = parse_endpoint(value)
-                    peer.endpoint = Endpoint(parse_address(host.partition("%")[0]), its_port)
+                    peer.endpoint = _parse_endpoint(value)
                 case "last_handshake_time_sec":
                     peer.handshake_s = int(value)
                 case "allowed_ip":
@@ -298,6 +298,17 @@ class _InProgram(Device):
         if (code := abs(int(dict(pairs).get("errno", errno.EPIPE)))) != 0:
             raise OSError(code, f"{PROGRAM}: {os.strerror(code)}")
         return pairs
+
+
+def _parse_endpoint(text: str) -> Endpoint:
+    """The device of a link-local address is a number as we have set it, or a name after the peer has roamed."""
+    host, port = parse_endpoint(text)
+    address, _, zone = host.partition("%")
+    device = int(zone) if zone.isdecimal() else 0
+    if zone and not device:
+        with suppress(OSError):  # the device is gone
+            device = socket.if_nametoindex(zone)
+    return Endpoint(parse_address(address), port, device)
 
 
 def _public_key(private: bytes) -> bytes:

@@ -4,9 +4,14 @@ FOREIGN_ADDRESSES = "Probably a cloud or a switch drops foreign addresses: run `
 """What `setup` and `routes` say if the hosts reach each other, and the packets of containers vanish."""
 NO_PART = "it runs with --routes off, and takes no part"
 """Why there is no tunnel to a host that needs none."""
-OVERHEAD, MTU_MIN, MTU_MAX = 80, 1_280, 1_420
+ADVERTISE = "if a cloud or NAT maps a public address to a host, give that host --advertise with that address"
+"""What to do if two hosts know each other only at addresses that they cannot reach."""
+OVERHEAD, MTU_MAX = 80, 1_420
+MTU_MIN_IPV4, MTU_MIN_IPV6 = 576, 1_280
+"""The kernel switches IPv6 off on an interface with a lower MTU than IPv6 needs."""
 
 
-def mtu_inside(outer: int) -> int:
+def mtu_inside(outer: int, *, has_ipv6: bool) -> int:
     """Return the MTU of a tunnel over a path with the MTU `outer`."""
-    return min(max(outer - OVERHEAD, MTU_MIN), MTU_MAX)
+    lowest = MTU_MIN_IPV6 if has_ipv6 else MTU_MIN_IPV4
+    return min(max(outer - OVERHEAD, lowest), MTU_MAX)

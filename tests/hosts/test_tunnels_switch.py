@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import re
+import socket
+import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 from lab import RINGIPAM, Lab, entering, run
-from reaching import RANGES
+from reaching import RANGES, lease
 from routingdaemons import stopped
 from support.repeating import twice
 from tunnelling import (
@@ -32,6 +35,7 @@ from tunnelling import (
     recording,
     socket_in,
     start_container,
+    transfer,
     tunnel_lab,
 )
 
@@ -187,6 +191,38 @@ def test_a_connection_outlasts_both_switches_and_nothing_is_left(ring: Ring) -> 
     assert rules() == before
 
 
+def test_a_hosts_own_connections_to_remote_containers_end_with_an_error(ring: Ring) -> None:
+    host, remote = ring.hosts[0], ring.containers[1]
+
+    def is_reset(client: socket.socket) -> bool:
+        try:
+            client.send(SECRET)
+        except ConnectionError:
+            return True
+        return False
+
+    with ExitStack() as stack:
+        for member in ring.hosts:
+            member.run(f"ip address add fd77::{member.number}/64 dev br0 nodad")
+            stack.callback(member.run, f"ip address delete fd77::{member.number}/64 dev br0")
+        await_all_pairs(ring.containers)
+        stranded = [
+            stack.enter_context(connection(host.namespace, remote.namespace, target, source))[0]
+            for source, target in zip((host.address, f"fd77::{host.number}"), remote.addresses, strict=True)
+        ]
+        gateway = lease(host, "gateway")[0]
+        from_the_range = stack.enter_context(connection(host.namespace, remote.namespace, remote.addresses[0], gateway))
+
+        said = subprocess.run(
+            [*RINGIPAM, "tunnels", "on", "--socket", str(host.socket)], capture_output=True, text=True, check=True
+        )
+
+        for client in stranded:
+            until("the program gets an error", partial(is_reset, client), WAIT_S)
+        exchange(from_the_range)
+    assert "must connect again" in said.stderr
+
+
 def test_packets_never_fall_back_to_plain_text(ring: Ring) -> None:
     """Neither without UDP, nor while the interface is missing and no daemon notices it."""
     host, (sender, receiver) = ring.hosts[0], ring.containers
@@ -223,6 +259,22 @@ def test_status_and_the_metrics_name_a_host_without_a_handshake(ring: Ring) -> N
 
     until("the warning ends", lambda: "tunnel" not in warnings(host), WAIT_S)
     await_device(ring, INTERFACE)
+
+
+def test_a_ring_without_ipv6_fits_its_tunnels_into_a_vpn_of_1280_bytes(tmp_path: Path) -> None:
+    with tunnel_lab(tmp_path, 2, RANGES[0]) as lab:
+        first, second = lab.hosts
+        for host in lab.hosts:
+            host.run("ip link set br0 mtu 1280")
+        found_ring(lab.hosts, "--tunnels")
+        (address,) = until("an address in the tunnel", lambda: second.tunnels()["addresses"], WAIT_S)
+        await_answer(first.namespace, address)
+
+        transfer(first.namespace, second.namespace, address)
+
+        assert first.tunnels()["mtu"] == 1_200
+        counters = first.run("nstat --ignore --noupdate --zeros IpFragCreates")
+        assert counters.split()[2] == "0", counters
 
 
 def test_the_tunnels_stay_off_with_a_host_of_release_0_4(tmp_path: Path) -> None:

@@ -134,6 +134,15 @@ def main() -> None:
     assert_peers(device, {far: kept})
     assert answers(FAR[0])
 
+    print("a peer that is removed and added again in one call shakes hands anew")
+    again = [Change(other, kept), Change(far, is_removed=True), Change(far, kept, endpoint, 25)]
+    before_s = ours(device.read).peers[far].handshake_s
+    time.sleep(1)
+    ours(device.change, [*again, Change(other, is_removed=True)])
+    assert_peers(device, {far: kept})
+    assert answers(FAR[0])
+    assert ours(device.read).peers[far].handshake_s > before_s
+
     ours(wireguard.withdraw, netlink)
     assert ours(link_named, netlink, NAME) is None
 

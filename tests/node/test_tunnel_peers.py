@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from ringipam.core.wire.members import Tunnel
 from ringipam.features.routes.requests import TunnelHost
-from ringipam.features.routes.tunnel_peers import NOBODY, SILENT_S, TURN_S, Peers
+from ringipam.features.routes.tunnel_endpoints import SILENT_S, TURN_S
+from ringipam.features.routes.tunnel_paths import Whereabouts
+from ringipam.features.routes.tunnel_peers import KEEPALIVE_S, NOBODY, Peers
 from ringipam.kernel.wireguard import Change, Endpoint, Peer
 from ringipam.model.address import Cidr, parse_cidr
 
@@ -71,13 +74,54 @@ def test_the_key_of_a_removed_host_does_not_go_to_its_silent_heir() -> None:
     assert peers.there.keys() == {NOBODY}
 
 
-def test_endpoints_take_turns_only_while_there_is_no_handshake() -> None:
-    peers, endpoints = Peers(), [Endpoint(1, 6783), Endpoint(2, 6783)]
+LISTED, FOLLOWED = Endpoint(1, 6783), Endpoint(3, 40_000)
 
-    def set_at(now_s: float) -> list[Endpoint | None]:
-        return [change.endpoint for change in peers.changes(OWN, [host("a")], {}, {"a": endpoints}, now_s)]
 
-    assert [set_at(now_s) for now_s in (0, TURN_S - 1, TURN_S)] == [endpoints[:1], [], endpoints[1:]]
-    peers.note({b"a" * 32: Peer(Endpoint(3, 40_000), 1_000)}, 15.0, 1_000.0)
-    assert set_at(15 + SILENT_S) == []
-    assert set_at(16 + SILENT_S) == endpoints[:1]
+def test_an_endpoint_is_decided_only_on_what_was_just_read() -> None:
+    peers, where = Peers(), {"a": Whereabouts([LISTED, Endpoint(2, 6783)])}
+    assert peers.changes(OWN, [host("a")], {}, where, 0.0) == [Change(b"a" * 32, (), LISTED, KEEPALIVE_S)]
+
+    assert peers.changes(OWN, [host("a")], {}, where, TURN_S) == []
+    peers.note({b"a" * 32: Peer(LISTED)}, TURN_S, 1_000.0)
+    assert peers.changes(OWN, [host("a")], {}, where, TURN_S) == [Change(b"a" * 32, (), Endpoint(2, 6783))]
+
+
+def changes_after_a_read(peers: Peers, now_s: float, owners: dict[Cidr, str], *, is_linked: bool) -> list[Change]:
+    """The last handshake with a was at 0 s. The host b has no key."""
+    there = {b"a" * 32: Peer(FOLLOWED, 1_000, {PREFIXES[0]})}
+    if "b" in owners.values():
+        there[NOBODY] = Peer(None, 0, {PREFIXES[1]})
+    peers.note(there, now_s, 1_000 + now_s)
+    return peers.changes(OWN, [host("a")], owners, {"a": Whereabouts([LISTED], is_linked=is_linked)}, now_s)
+
+
+@pytest.mark.parametrize("keyless", [{}, {PREFIXES[1]: "b"}], ids=["alone", "beside a host without a key"])
+def test_a_silent_peer_with_a_linked_daemon_is_added_again_as_it_was(keyless: dict[Cidr, str]) -> None:
+    peers, owners = Peers(), {PREFIXES[0]: "a", **keyless}
+    assert changes_after_a_read(peers, 0, owners, is_linked=True) == []
+    assert changes_after_a_read(peers, 186, owners, is_linked=True) == []
+    before = {key: set(peer.allowed) for key, peer in peers.there.items()}
+
+    changes = changes_after_a_read(peers, SILENT_S + 1, owners, is_linked=True)
+
+    there = {key: set(prefixes) for key, prefixes in before.items()}
+    for change in changes:
+        carry_out(there, change)
+        assert set().union(*there.values()) == owners.keys()
+    assert there == before
+    assert [change for change in changes if change.key == b"a" * 32] == [
+        Change(b"a" * 32, is_removed=True),
+        Change(b"a" * 32, {PREFIXES[0]}, FOLLOWED, KEEPALIVE_S),
+    ]
+
+
+@pytest.mark.parametrize(("is_linked", "expected"), [(True, [245, 490, 735, 980]), (False, [])])
+def test_a_silent_peer_is_added_again_seldom_and_only_while_its_daemon_is_linked(is_linked, expected) -> None:
+    peers, removed_s = Peers(), []
+
+    for now_s in range(0, 1_000, 5):
+        changes = changes_after_a_read(peers, now_s, {PREFIXES[0]: "a"}, is_linked=is_linked)
+        if Change(b"a" * 32, is_removed=True) in changes:
+            removed_s.append(now_s)
+
+    assert removed_s == expected

@@ -99,7 +99,9 @@ def own_side(observed: Observed) -> OwnSide:
 
 
 def tunnel_paths(observed: Observed) -> Paths:
-    return find_paths(observed.ring.found.tunnels.hosts, observed.named, observed.ways)
+    ring = observed.ring
+    has_ipv6 = any(managed.family == 6 for managed in ring.ranges)
+    return find_paths(ring.found.tunnels.hosts, observed.named, observed.ways, has_ipv6=has_ipv6)
 
 
 class Planner(NamedTuple):

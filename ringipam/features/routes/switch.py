@@ -33,6 +33,7 @@ from ringipam.features.routes.requests import (
 from ringipam.model.config import against_tunnels
 from ringipam.model.lease import is_tunnel_address
 from ringipam.model.names import names_text
+from ringipam.model.paths import ADVERTISE
 
 KIND = "tunnels/"
 SWITCH, ATTEMPT = f"{KIND}state", f"{KIND}attempt"
@@ -63,6 +64,8 @@ class _Attempt:
     """Which hosts did not answer before it began."""
     aside: list[str] = field(default_factory=list)
     """The hosts that keep no routes."""
+    has_silent_hosts: bool = False
+    """Whether it waits for handshakes."""
 
 
 class TunnelSwitch(Part):
@@ -195,6 +198,7 @@ class TunnelSwitch(Part):
             for host, end in ends.items()
             if end.silent
         ]
+        attempt.has_silent_hosts = any(end.silent for end in ends.values()) and not problems
         if problems or not waits or self.effects.now >= attempt.end_ms:
             self._end(attempt, problems or waits)
 
@@ -204,7 +208,9 @@ class TunnelSwitch(Part):
             if attempt.switch:
                 self.shared.change({ATTEMPT: ""})
             more = f"; and {len(obstacles) - NAMED_MAX} more" if obstacles[NAMED_MAX:] else ""
-            text = f"the tunnels stay off: {'; '.join(obstacles[:NAMED_MAX])}{more}. --force cuts such hosts off"
+            advice = f"; {ADVERTISE}" if attempt.has_silent_hosts else ""
+            named = "; ".join(obstacles[:NAMED_MAX])
+            text = f"the tunnels stay off: {named}{more}{advice}. --force cuts such hosts off"
             self._answer(NotReadyError(text))
             return
         if aside := names_text(attempt.aside):

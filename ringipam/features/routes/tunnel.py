@@ -20,7 +20,7 @@ from prometheus_client.core import GaugeMetricFamily
 from ringipam.core.wire.limits import SILENT_MAX
 from ringipam.core.wire.members import Tunnel
 from ringipam.errors import RingIpamError
-from ringipam.features.routes.requests import TellTunnel, TunnelsReport, WantedTunnels
+from ringipam.features.routes.requests import TellTunnel, TunnelHost, TunnelsReport, WantedTunnels
 from ringipam.features.routes.switch import state_of
 from ringipam.features.routes.tunnel_addresses import OwnAddresses
 from ringipam.features.routes.tunnel_health import GRACE_S, Health
@@ -66,10 +66,23 @@ class TunnelKeeper:
         return self._host.config.routes != "off"
 
     def _health(self) -> Health:
-        return Health(self._wanted.hosts, self._since_s, self.interface.peers, bool(self.interface.index), now_s())
+        interface = self.interface
+        return Health(
+            self._wanted.hosts, self._since_s, self._linked(), interface.peers, bool(interface.index), now_s()
+        )
+
+    def _linked(self) -> set[str]:
+        """Return the hosts whose daemons have a connection to this one. Links change too often to be part of a plan."""
+
+        def may_be_unlinked(host: TunnelHost) -> bool:
+            return self._host.node.may_hold(lambda peer: not peer.linked(host.peer))
+
+        return {host.name for host in self._wanted.hosts if not may_be_unlinked(host)}
 
     async def follow(self, wanted: WantedTunnels, paths: Paths) -> None:
         """Make the interface fit before the routes do. What fails is in its `problem`, and is tried again."""
+        if paths.whereabouts != self._paths.whereabouts:
+            self._read_s = -inf  # endpoints are decided only after a read
         before = self._wanted
         self._wanted = wanted
         self._paths = paths
@@ -135,7 +148,8 @@ class TunnelKeeper:
             if not wanted.is_known:
                 return
             if wanted.switch and self._has_routes:
-                await in_worker(self.interface.keep, wanted.hosts, self._paths, is_read_due)
+                paths = self._paths.with_links(self._linked())
+                await in_worker(self.interface.keep, wanted.hosts, paths, is_read_due)
             else:
                 await self._remove()
             if self.interface.index != index:

@@ -7,14 +7,14 @@ way.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from ringipam.features.routes.requests import TunnelHost, TunnelHostReport
 from ringipam.features.routes.tunnel_peers import Peers
 from ringipam.model.address import address_text
 from ringipam.model.names import names_text
-from ringipam.model.paths import NO_PART
+from ringipam.model.paths import ADVERTISE, NO_PART
 
 GRACE_S = 20.0
 """For so long a host may lack its first handshake without a warning."""
@@ -26,6 +26,8 @@ class Health(NamedTuple):
     hosts: Sequence[TunnelHost]
     since_s: Mapping[str, float]
     """Host → since when it is wanted as a peer."""
+    linked: Container[str]
+    """The hosts whose daemons have a connection to this one."""
     peers: Peers
     has_interface: bool
     now_s: float
@@ -52,6 +54,11 @@ class Health(NamedTuple):
             return "it has no key: upgrade it to release 0.5"
         if not self.has_interface:
             return "see this host"
+        if host.name not in self.linked:
+            return (
+                f"no handshake, and the daemons have no link either: {ADVERTISE}. Otherwise open TCP and UDP port"
+                f" {host.tunnel.port} between the hosts"
+            )
         return f"no handshake: open UDP port {host.tunnel.port} between the hosts"
 
     def warnings(self) -> Iterator[str]:

@@ -64,7 +64,7 @@ class TunnelInterface:
                 raise OSError(f"it runs with {why.partition(',')[0]}")
             with Netlink() as netlink:
                 device = self._bring_up(netlink, paths.mtu, is_read_due)
-            if changes := self.peers.changes(self.key, hosts, self._owners, paths.endpoints, now_s()):
+            if changes := self.peers.changes(self.key, hosts, self._owners, paths.whereabouts, now_s()):
                 device.change(changes)
             self.problem = ""
         except OSError as error:

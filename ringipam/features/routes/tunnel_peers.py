@@ -1,7 +1,7 @@
 """Decides which peers the tunnel's interface has, with which prefixes and endpoints. It does no I/O.
 
-A peer is known by its key, as hosts behind one NAT share an address. WireGuard follows a peer to wherever its packets
-come from. So an endpoint is set only for a new or silent peer: setting it again would cut off a host behind NAT.
+A peer is known by its key, as hosts behind one NAT share an address. Its endpoint is decided only on what was just read
+from the interface (tunnel_endpoints.py).
 
 Replacing a peer's prefixes would drop packets meanwhile. So prefixes are only added, which takes them from their former
 peer. A prefix that no peer needs is added to a peer that is then deleted.
@@ -9,36 +9,19 @@ peer. A prefix that no peer needs is added to a peer that is then deleted.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import blake2s
 
 from ringipam.features.routes.requests import TunnelHost
-from ringipam.kernel.wireguard import Change, Endpoint, Peer
+from ringipam.features.routes.tunnel_endpoints import Contact
+from ringipam.features.routes.tunnel_paths import Whereabouts
+from ringipam.kernel.wireguard import Change, Peer
 from ringipam.model.address import Cidr
 
 KEEPALIVE_S = 25
-SILENT_S = 180.0
-"""A peer with a keepalive shakes hands about every two minutes."""
-TURN_S = 10.0
-"""How long each endpoint of a silent peer is tried."""
 NOBODY, BIN = (blake2s(name).digest() for name in (b"ringipam nobody", b"ringipam bin"))
 """Keys whose private key nobody knows. The first has the prefixes of hosts without a key, which would otherwise go to
 the peer with a shorter prefix. The second takes prefixes away."""
-
-
-@dataclass(slots=True)
-class Contact:
-    """What is known of the way to one key. Times are those of a clock that is never set."""
-
-    handshake: int = 0
-    """The interface's time of the last handshake."""
-    heard_s: float | None = None
-    turn: int = 0
-    turn_end_s: float = 0.0
-
-    def is_silent(self, now_s: float) -> bool:
-        return self.heard_s is None or now_s > self.heard_s + SILENT_S
 
 
 class Peers:
@@ -55,49 +38,83 @@ class Peers:
         self._holders: dict[Cidr, bytes] = {}
         """Prefix → the key that has it in `there`."""
         self._is_settled = False
+        self._is_just_read = False
 
     def note(self, there: dict[bytes, Peer], now_s: float, unix_s: float) -> None:
         """Take what the interface has now."""
         if there.keys() != self.there.keys() or any(
-            one.allowed != self.there[key].allowed for key, one in there.items()
+            peer.allowed != self.there[key].allowed for key, peer in there.items()
         ):
             self._is_settled = False
         self.there = there
+        self._is_just_read = True
         for key, peer in there.items():
-            contact = self.contacts.setdefault(key, Contact())
+            contact = self.contacts.setdefault(key, Contact(now_s))
             if peer.handshake_s != contact.handshake:
                 age_s = max(0.0, unix_s - peer.handshake_s)
-                contact.handshake, contact.heard_s = peer.handshake_s, now_s - age_s if peer.handshake_s else None
+                contact.handshake = peer.handshake_s
+                contact.heard_s = now_s - age_s if peer.handshake_s else None
 
     def changes(
         self,
         own_key: bytes,
         hosts: Sequence[TunnelHost],
         owners: Mapping[Cidr, str],
-        endpoints: Mapping[str, Sequence[Endpoint]],
+        whereabouts: Mapping[str, Whereabouts],
         now_s: float,
     ) -> list[Change]:
         """Return what makes the interface fit the hosts, and take it as done. `owners` has each prefix's host."""
         before = self.keys
         self._learn_keys(own_key, hosts, owners)
-        due, self.moved = self.moved, set()
+        due = self.moved
+        self.moved = set()
         if not self._is_settled or self.keys != before:
             self._holders = {prefix: key for key, peer in self.there.items() for prefix in peer.allowed}
-            due, self._is_settled = {*owners, *self._holders}, True
+            due = {*owners, *self._holders}
+            self._is_settled = True
         had = set(self.there)
         added, unneeded = self._move(due, owners)
-        wanted = [*dict.fromkeys(self.keys.values()), *[NOBODY] * bool(self.there.get(NOBODY, Peer()).allowed)]
-        ways = {key: endpoints.get(host, ()) for host, key in self.keys.items()}
-        found = []
+        wanted = list(dict.fromkeys(self.keys.values()))
+        if self.there.get(NOBODY, Peer()).allowed:
+            wanted.append(NOBODY)
+        self.there = {key: self.there.get(key) or Peer() for key in wanted}
+        self.contacts = {key: self.contacts.get(key) or Contact(now_s) for key in wanted}
+        places = {key: whereabouts[host] for host, key in self.keys.items() if host in whereabouts}
+        found: list[Change] = []
         for key in wanted:
-            endpoint = self._next_endpoint(key, ways.get(key, ()), now_s)
-            if (is_new := key not in had) or key in added or endpoint:
-                found.append(Change(key, added.get(key, set()), endpoint, KEEPALIVE_S * (is_new and key != NOBODY)))
+            found += self._change(key, added.get(key, ()), places.get(key, Whereabouts()), now_s, is_new=key not in had)
         if taken := {prefix for prefix, key in unneeded.items() if key in wanted}:
             found += [Change(BIN, taken), Change(BIN, is_removed=True)]
         found += [Change(key, is_removed=True) for key in had.difference(wanted)]
-        self.there = {key: self.there.get(key) or Peer() for key in wanted}
-        self.contacts = {key: self.contacts.get(key) or Contact() for key in wanted}
+        self._is_just_read = False
+        return found
+
+    def _change(
+        self, key: bytes, added: Collection[Cidr], where: Whereabouts, now_s: float, *, is_new: bool
+    ) -> list[Change]:
+        peer, contact = self.there[key], self.contacts[key]
+        if self._is_just_read and where.is_linked and contact.is_stuck(now_s):
+            contact.start_afresh(now_s)
+            return self._add_again(key)
+        endpoint = None
+        if is_new or self._is_just_read:  # otherwise WireGuard may have followed the peer meanwhile
+            endpoint = contact.next_endpoint(peer.endpoint, where, now_s)
+            peer.endpoint = endpoint or peer.endpoint
+        if is_new and key != NOBODY:
+            return [Change(key, added, endpoint, KEEPALIVE_S)]
+        return [Change(key, added, endpoint)] if added or endpoint else []
+
+    def _add_again(self, key: bytes) -> list[Change]:
+        """Meanwhile its prefixes must not go to the peer with a shorter prefix."""
+        peer = self.there[key]
+        prefixes = set(peer.allowed)
+        found = [
+            Change(NOBODY, prefixes),
+            Change(key, is_removed=True),
+            Change(key, prefixes, peer.endpoint, KEEPALIVE_S),
+        ]
+        if NOBODY not in self.there:
+            found.append(Change(NOBODY, is_removed=True))
         return found
 
     def _move(
@@ -131,10 +148,3 @@ class Peers:
             shares = [(sum(owners.get(prefix) == name for prefix in self.there[key].allowed), key) for key in free]
             if shares and max(shares)[0]:
                 self.keys[name] = max(shares)[1]
-
-    def _next_endpoint(self, key: bytes, endpoints: Sequence[Endpoint], now_s: float) -> Endpoint | None:
-        contact = self.contacts.setdefault(key, Contact())
-        if not endpoints or not contact.is_silent(now_s) or now_s < contact.turn_end_s:
-            return None
-        contact.turn, contact.turn_end_s = contact.turn + 1, now_s + TURN_S
-        return endpoints[(contact.turn - 1) % len(endpoints)]

@@ -184,3 +184,10 @@ def test_only_the_daemon_ends_the_lease_of_the_tunnel() -> None:
     until(world, lambda: answer(world, "h2", ShowStatus())["state"] == "left", 20_000, 500)
     with pytest.raises(RequestError):
         check_new_holder(TUNNEL)
+
+
+def test_a_missing_handshake_also_names_advertise() -> None:
+    error = switch_on(ring(), h1={}, h2={}, h3={"silent": ("h2",)})
+
+    assert isinstance(error, NotReadyError)
+    assert "--advertise" in error.message

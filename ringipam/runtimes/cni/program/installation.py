@@ -91,7 +91,9 @@ def plan(
         raise RequestError("--by-namespace needs --network routed, as a bridge has only one IPv4 gateway")
     if mtu is None:
         mtu = mtu_of_the_way_out(ring, ring.subnets(subnets))
-        mtu = mtu_inside(mtu) if for_tunnels and not ring.tunnel_mtu else mtu
+        if for_tunnels and not ring.tunnel_mtu:
+            families = {subnet.family for subnet in ring.subnets(subnets)}
+            mtu = mtu_inside(mtu, has_ipv6=families != {4})  # without a ring, the families may be unknown
     network = Network(name, subnets, routed, mtu, masquerades, by_namespace)
     conflist = _planned(conf_dir / CONFLIST, f"{json.dumps(network.conflist(), indent=2)}\n".encode(), 0o644)
     if not force and not _is_replaceable(conflist, is_ours):
