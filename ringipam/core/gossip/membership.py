@@ -48,6 +48,10 @@ def suspicion_ms(members: int, probe_ms: int) -> int:
     return max(3, members.bit_length()) * probe_ms
 
 
+def _has_host(address: str) -> bool:
+    return bool(address) and not address.startswith(":")
+
+
 def _for_routes(member: Member) -> tuple[object, ...]:
     is_dead = member.health is Health.DEAD
     place = member.address, member.standing, member.next_hops
@@ -249,8 +253,8 @@ class Membership:
             if member.stamp <= known.stamp:
                 return None
             # Behind NAT, each host sees another address. Here, the address that a direct link has shown is right.
-            is_seen_here = known.address and self.is_linked(member.peer)
-            if is_seen_here or not member.address or member.address.startswith(":"):
+            is_seen_here = self.is_linked(member.peer) and _has_host(known.address)
+            if is_seen_here or not _has_host(member.address):
                 member = member._replace(address=known.address)
         self._store(member, now)
         self._watch(member, now)

@@ -19,7 +19,7 @@ SUSPECTED_MS = 1_800
 
 
 def record(incarnation: int, health: Health = Health.ALIVE, serving: Serving | None = None) -> Member:
-    return Member(B, "b:6783", incarnation, health, (), serving=serving)
+    return Member(B, f"{B}:6783", incarnation, health, (), serving=serving)
 
 
 def answer(body: Body) -> Body | None:
