@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from hashlib import blake2b
 from itertools import pairwise
+from typing import NamedTuple
 
 from ringipam.core.ring.fingerprint import FINGERPRINT_SIZE
 from ringipam.core.wire.members import Member
@@ -18,6 +19,15 @@ POSITIONS = Range(0, 1 << 32)
 HASH_SIZE = 32
 MEMBERS_SENT_MAX = 8
 """At most this many members are sent as they are, instead of comparing smaller parts."""
+CACHED_MAX = 256
+
+
+class _Hashed(NamedTuple):
+    """The hash of a part of the list. It is valid while the entries at `where` are these `texts`."""
+
+    where: slice
+    texts: list[bytes]
+    hash: bytes
 
 
 class Roster:
@@ -27,15 +37,19 @@ class Roster:
     space always raises its incarnation.
     """
 
-    __slots__ = ("_position", "_positions", "_texts", "_whole")
+    __slots__ = ("_hashed", "_keys", "_pieces", "_position", "_positions", "_texts", "_whole")
 
     def __init__(self) -> None:
-        self._position: dict[str, tuple[int, str]] = {}
-        self._positions: list[tuple[int, str]] = []
-        """The position and the id of each member, as two members can have the same position."""
+        self._position: dict[str, int] = {}
+        self._positions: list[int] = []
+        self._keys: list[str] = []
+        """The id or name of each entry. Entries with the same position are in the order of their keys."""
         self._texts: list[bytes] = []
         self._whole: bytes | None = None
         """A hash of the whole list, without salt. Cached until the list changes."""
+        self._hashed: dict[tuple[int, int], _Hashed] = {}
+        self._pieces: dict[tuple[int, int, int], list[Range]] = {}
+        """Peers with the same members compare the same parts again and again. A new entry empties both caches."""
 
     def put(self, member: Member) -> None:
         self.put_entry(member.peer, f"{member.incarnation} {member.health.value} {member.standing.value}")
@@ -45,21 +59,28 @@ class Roster:
         text = f"{key} {stamp}\n".encode()
         place = self._position.get(key)
         if place is not None:
-            index = bisect_left(self._positions, place)
+            index = self._index(place, key)
             if self._texts[index] != text:
                 self._texts[index] = text
                 self._whole = None
             return
         self._whole = None
-        place = self._position[key] = position(key), key
-        index = bisect_left(self._positions, place)
+        self._hashed.clear()
+        self._pieces.clear()
+        place = self._position[key] = position(key)
+        index = self._index(place, key)
         self._positions.insert(index, place)
+        self._keys.insert(index, key)
         self._texts.insert(index, text)
+
+    def _index(self, place: int, key: str) -> int:
+        first, last = self._slice(place, place + 1)
+        return bisect_left(self._keys, key, first, last)
 
     def within(self, lo: int, hi: int) -> list[str]:
         """Return the ids of the members and the names of the documents in `[lo, hi)`, in order."""
         first, last = self._slice(lo, hi)
-        return [key for _, key in self._positions[first:last]]
+        return self._keys[first:last]
 
     # ── comparison (antientropy.py) ──────────────────────────────────────────────────────────────
 
@@ -69,25 +90,41 @@ class Roster:
                 self._whole = _hash(self._texts)
             said = self._whole
         else:
-            first, last = self._slice(lo, hi)
-            said = _hash(self._texts[first:last])
+            said = self._hash_of_part(lo, hi)
         return blake2b(said, digest_size=FINGERPRINT_SIZE, key=salt).digest()
+
+    def _hash_of_part(self, lo: int, hi: int) -> bytes:
+        hashed = self._hashed.get((lo, hi))
+        where = slice(*self._slice(lo, hi)) if hashed is None else hashed.where
+        texts = self._texts[where]
+        if hashed is None or hashed.texts != texts:
+            if len(self._hashed) >= CACHED_MAX:
+                self._hashed.clear()
+            hashed = self._hashed[lo, hi] = _Hashed(where, texts, _hash(texts))
+        return hashed.hash
 
     def pieces(self, lo: int, hi: int, parts: int) -> list[Range]:
         """Split `[lo, hi)` into up to `parts` pieces with about the same number of members."""
+        if (lo, hi, parts) not in self._pieces:
+            if len(self._pieces) >= CACHED_MAX:
+                self._pieces.clear()
+            self._pieces[lo, hi, parts] = self._split(lo, hi, parts)
+        return list(self._pieces[lo, hi, parts])
+
+    def _split(self, lo: int, hi: int, parts: int) -> list[Range]:
         first, last = self._slice(lo, hi)
-        inner = [self._positions[first + index * (last - first) // parts][0] for index in range(1, parts)]
+        inner = [self._positions[first + index * (last - first) // parts] for index in range(1, parts)]
         bounds = sorted({lo, hi, *inner})
         return [Range(*ends) for ends in pairwise(bounds)]
 
     def few(self, lo: int, hi: int) -> bool:
         first, last = self._slice(lo, hi)
         # Members with the same position cannot be separated.
-        return last - first <= MEMBERS_SENT_MAX or self._positions[first][0] == self._positions[last - 1][0]
+        return last - first <= MEMBERS_SENT_MAX or self._positions[first] == self._positions[last - 1]
 
     def _slice(self, lo: int, hi: int) -> tuple[int, int]:
-        first = bisect_left(self._positions, (lo, ""))
-        return first, bisect_left(self._positions, (hi, ""), first)
+        first = bisect_left(self._positions, lo)
+        return first, bisect_left(self._positions, hi, first)
 
 
 def _hash(texts: list[bytes]) -> bytes:
