@@ -29,7 +29,8 @@ lease: another holder on this host has its address (conflicts/displaced.py).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from ringipam.core import keys
@@ -121,11 +122,11 @@ class AddressTable:
             for one in ranges
         )
 
-    def _never_issued(self, one: Cidr) -> Iterator[Range]:
+    def _never_issued(self, cidr: Cidr) -> tuple[Range, ...]:
         """The addresses of a range that this host does not issue, even if it possesses them."""
-        in_pools = (both for span in self._shared.pools.never_issued if (both := one.range.intersect(span)))
-        strangers = difference([one.range], self._unleased.without([one.range]))
-        return merged(sorted((*self._ranges.reserved[one], *in_pools, *strangers)))
+        whole = cidr.range
+        unused = tuple(self._unleased.without([whole]))
+        return _withheld(whole, tuple(self._ranges.reserved[cidr]), self._shared.pools.never_issued, unused)
 
     # ── who gets what is free ────────────────────────────────────────────────────────────────────
 
@@ -475,3 +476,13 @@ def _stands_for(lasting: Lease, own: Lease) -> bool:
     """
     is_for = lasting.id == own.id and len({lasting.hardware, own.mac} - {""}) < 2
     return lasting.lease == own.lease or (own.class_ in LASTING and is_for)
+
+
+@lru_cache(maxsize=256)
+def _withheld(
+    whole: Range, reserved: tuple[Range, ...], of_pools: tuple[Range, ...], without_strangers: tuple[Range, ...]
+) -> tuple[Range, ...]:
+    """Cached, as a host counts its free addresses every second, and the arguments seldom change."""
+    in_pools = (both for span in of_pools if (both := whole.intersect(span)))
+    strangers = difference([whole], without_strangers)
+    return tuple(merged((*reserved, *in_pools, *strangers)))

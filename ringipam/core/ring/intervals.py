@@ -97,7 +97,11 @@ class Intervals:
 
     def count(self, lo: int, hi: int, at_most: int | None = None) -> int:
         """Count the addresses in `[lo, hi)`, up to `at_most`."""
-        return total_size(self.within(lo, hi), at_most) if self._starts else 0
+        if self.first(lo, hi) is None:
+            return 0
+        if at_most == 1:
+            return 1
+        return total_size(self.within(lo, hi), at_most)
 
     def first(self, lo: int, hi: int) -> int | None:
         """Return the lowest address in `[lo, hi)`, or None. O(log n)."""

@@ -149,6 +149,8 @@ class Space:
 
     def count(self, lo: int, hi: int, at_most: int | None = None) -> int:
         """Count the free and the resting addresses in `[lo, hi)`, up to `at_most`."""
+        if not self._quarantine.size:
+            return self.free.count(lo, hi, at_most)
         return total_size(chain(self.free.within(lo, hi), self._quarantine.within(lo, hi)), at_most)
 
     def block_to_grant(self, lo: int, hi: int, want: int, urgent: bool) -> Range | None:

@@ -97,6 +97,14 @@ def _inside(pieces: tuple[Range, ...], networks: tuple[Range, ...]) -> tuple[Ran
     return tuple(both for piece in pieces for one in networks if (both := one.intersect(piece)))
 
 
+@lru_cache(maxsize=4_096)
+def _address_in(endpoint: str) -> int:
+    """The address of `HOST:PORT`, or 0 for a name. Cached, as each new member has those of all members read again."""
+    with suppress(RequestError):
+        return parse_address(parse_endpoint(endpoint)[0])
+    return 0
+
+
 class UnleasedAddresses:
     def __init__(
         self,
@@ -335,9 +343,7 @@ class UnleasedAddresses:
     def _address_of(self, peer: str) -> int:
         """Return the address at which a peer is reached, or 0 if the peer is reached by a name."""
         member = self._members.get(peer)
-        with suppress(RequestError):
-            return parse_address(parse_endpoint(member.address)[0]) if member is not None else 0
-        return 0
+        return _address_in(member.address) if member is not None else 0
 
     def must_search(self, start: int, end: int) -> bool:
         """Whether `[start, end)` contains addresses that need a search first. If so, this starts the search."""
