@@ -159,7 +159,7 @@ class Dialler(Part):
     def follow_members(self) -> None:
         """Dial members without a link, up to `links_dialled_max` targets."""
         full = len(self.targets) >= self.settings.links_dialled_max
-        idle = [a for a, t in self.targets.items() if self._idle(t) and not t.configured]
+        idle = [address for address, target in self._idle_targets() if not target.configured]
         before = self._still_needed()
         addresses = {*map(self._address_of, self.members.others()), *before} if idle else ()
         for address in idle:
@@ -199,12 +199,20 @@ class Dialler(Part):
     def _is_linked(self, target: _Target) -> bool:
         return target.peer in self._by_peer or target.expected in self._by_peer
 
+    def _idle_targets(self) -> list[tuple[str, _Target]]:
+        """The targets that are `_idle`, with their addresses. A call for each would double the cost of a redial."""
+        targets, linked = self.targets.items(), self._by_peer
+        return [(address, target) for address, target in targets if not (target.dialling or target.peer in linked)]
+
     def _dial(self) -> None:
-        for address, target in self.targets.items():
-            if self._idle(target) and target.due_ms <= self.effects.now:
+        now, next_ms = self.effects.now, NEVER
+        for address, target in self._idle_targets():
+            if target.due_ms <= now:
                 target.dialling = True
                 self.effects.emit(Dial(address))
-        self._timer.at(min((target.due_ms for target in self.targets.values() if self._idle(target)), default=NEVER))
+            elif target.due_ms < next_ms:
+                next_ms = target.due_ms
+        self._timer.at(next_ms)
 
     def _back_off(self, target: _Target) -> None:
         """Schedule the next dial. The delay grows with each failure, and has jitter."""
