@@ -171,20 +171,22 @@ class Peer:
         """Process an event. Returns its effects, in the order in which they must become visible."""
         self.state.effects.now = max(now, self.state.effects.now)
         self._came_by = 0
-        match event:
+        match event:  # the most frequent kinds first
+            case Received():
+                self._receive(event.link, event.message)
+            case DeadlinePassed():
+                now, timers = self.state.effects.now, self.state.timers
+                self.state.members.patience.woke(now - timers.deadline, now)
+                timers.run()
             case Asked(request, verb):
                 try:
                     self._verbs.get(type(verb), _refuse)(request, verb)
                 except RingIpamError as error:
                     self.state.effects.reply(request, error)
-            case Received(link, message):
-                self._receive(link, message)
+            case DialFailed():
+                self.links.dialler.dial_failed(event)
             case NotUnderstood(link, kind):
                 self.links.not_understood(link, kind)
-            case DeadlinePassed():
-                now, timers = self.state.effects.now, self.state.timers
-                self.state.members.patience.woke(now - timers.deadline, now)
-                timers.run()
             case Cancelled(request):
                 for cancel in self.state.cancellers:
                     cancel(request)
@@ -196,8 +198,6 @@ class Peer:
                 self._gossip.lost(peer)
             case PastLeasesFound(number, past):
                 self.explaining.past_read(number, past)
-            case DialFailed():
-                self.links.dialler.dial_failed(event)
             case _:
                 assert_never(event)
         return self._finish_step()

@@ -30,14 +30,17 @@ class Timer:
     def at(self, due_ms: int) -> Timer:
         """Run at this time instead. NEVER stops the timer."""
         if due_ms != self.due_ms:
-            due_ms = max(due_ms, self._timers.effects.now)  # or the host would seem to wake late
-            queue = self._timers.queue
+            timers = self._timers
+            queue = timers.queue
+            if due_ms < timers.effects.now:
+                due_ms = timers.effects.now  # or the host would seem to wake late
             if self.due_ms < NEVER:
-                del queue[bisect_left(queue, (self.due_ms, self._order))]
+                is_first = queue[0][2] is self  # as it is whenever it runs
+                del queue[0 if is_first else bisect_left(queue, (self.due_ms, self._order))]
             self.due_ms = due_ms
             if due_ms < NEVER:
                 insort(queue, (due_ms, self._order, self))
-            self._timers.deadline = queue[0][0] if queue else NEVER
+            timers.deadline = queue[0][0] if queue else NEVER
         return self
 
     def after(self, delay_ms: int) -> Timer:

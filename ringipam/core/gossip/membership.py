@@ -250,7 +250,7 @@ class Membership:
             return None
         known = self.get(member.peer)
         if known is not None:
-            if member.stamp <= known.stamp:
+            if member == known or member.stamp <= known.stamp:
                 return None
             # Behind NAT, each host sees another address. Here, the address that a direct link has shown is right.
             is_seen_here = self.is_linked(member.peer) and _has_host(known.address)

@@ -330,8 +330,8 @@ class Confirmations(Part):
 
     def _compare(self) -> None:
         """Compare the register with another member's, until this host is known to lack nothing."""
-        reachable = self.rules.reachable()
-        if self.rules.others() and not reachable:  # the others may give addresses to users without this host
+        reachable = self.members.staying_in_reach()
+        if not reachable and self.rules.others():  # the others may give addresses to users without this host
             self.register.compared = False
         if reachable and not self.register.compared:
             salt = self.rng.bits64().to_bytes(8, "big")

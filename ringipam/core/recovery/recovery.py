@@ -142,8 +142,9 @@ class Recovery(Part):
         documents = {f"{FORMER}{peer}": self.me for peer in new}
         if f"{FORMER}{self.me}" in self.shared.contents:
             documents[f"{FORMER}{self.me}"] = ""
-        with suppress(RequestError):  # there are too many names
-            self.shared.change(documents)
+        if documents:
+            with suppress(RequestError):  # there are too many names
+                self.shared.change(documents)
 
     def _found(self, found: Found) -> None:
         """Fetch the newest replica of each former peer, unless that peer is running.

@@ -127,7 +127,10 @@ class Member(NamedTuple):
 
     def free_in(self, range_: Cidr | None, unreported: int = 0) -> int:
         """Return how many free addresses the member reported for a range. The member may not know a new range yet."""
-        return next((free for start, free in self.free if range_ is not None and start == range_.start), unreported)
+        for start, free in self.free:
+            if range_ is not None and start == range_.start:
+                return free
+        return unreported
 
 
 @message(12)

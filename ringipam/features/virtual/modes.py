@@ -61,10 +61,13 @@ class Modes(GroupPlans):
 
     def _grow(self) -> None:
         """Change groups to mode `majority` once that has a meaning, and all hosts hear of it."""
-        others, growing = self.members.others(), self._growing
+        growing = self._growing
+        if not growing:
+            return
+        others = self.members.others()
         able = self.members.me.standing is Standing.MEMBER and not self.history.on_hold
         able &= all(map(self.members.stays, others))  # a leaving owner cannot change a lease
-        if not growing or not able or not self._has_three_hosts or self.me > min(others):
+        if not able or not self._has_three_hosts or self.me > min(others):
             return
         has_voters = len(self._voters.current.members) >= 3  # else the loss of one host takes the group down
         if has_voters and all(self.members.alive_ms(peer, self.effects.now) >= STEADY_MS for peer in others):
