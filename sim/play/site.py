@@ -132,8 +132,7 @@ class Site:
 
     def split(self, sides: Sides) -> None:
         self.splits.append(sides)
-        for source, target in _across(sides):
-            self.world.network.cut(source, target)
+        self.world.network.cut_each(_across(sides))
 
     def mend(self, sides: Sides) -> None:
         self.splits.remove(sides)

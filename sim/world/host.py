@@ -196,7 +196,7 @@ class Host:
                 return
         assert self.peer is not None
         try:
-            effects = self.peer.step(event, self._now())
+            effects = self.peer.step(event, self.clock.now(world.loop.now))
         except PeerError as error:
             self._refuse(event, error)
         else:
@@ -314,14 +314,14 @@ class Host:
     def _carry_out(self, effect: Visible) -> None:
         network = self.world.network
         match effect:
-            case Send(link, message):
-                network.send(link, message)
+            case Send():
+                network.send(effect.link, effect.message)
+            case Dial():
+                network.dial(self.name, effect.address)
             case Reply(request, answer):
                 self.world.answered(self, request, answer)
             case Close(link, reason):
                 network.close(link, reason)
-            case Dial(address):
-                network.dial(self.name, address)
             case Log(level, text):
                 self.world.log(self, level, text)
             case LeaseEnded(lease, until_ms):
@@ -343,9 +343,13 @@ class Host:
         if deadline is None:
             return
         now = self.world.loop.now
-        due = max(self.clock.due(deadline), now + 1)
-        self._late = self._late + (self._alarm <= now) if due == now + 1 else 0  # wake-ups count, not messages
-        assert self._late < LATE_MAX, "this host never sleeps: a deadline passes, and stays where it is"
+        due = self.clock.due(deadline)
+        if due > now + 1:
+            self._late = 0
+        else:
+            due = now + 1
+            self._late += self._alarm <= now  # wake-ups count, not messages
+            assert self._late < LATE_MAX, "this host never sleeps: a deadline passes, and stays where it is"
         if self._alarm <= now or due < self._alarm:
             self._alarm = due
             self.world.loop.at(due, self._ring, self._life, due)

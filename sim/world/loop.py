@@ -19,10 +19,11 @@ class Loop:
     def at(self, time: int, action: Callable[..., object], *arguments: Any) -> None:
         """Call `action(*arguments)` at `time`, or now if that has passed."""
         self._sequence += 1
-        heapq.heappush(self._heap, (max(time, self.now), self._sequence, action, arguments))
+        heapq.heappush(self._heap, (time if time > self.now else self.now, self._sequence, action, arguments))
 
     def after(self, delay: int, action: Callable[..., object], *arguments: Any) -> None:
-        self.at(self.now + delay, action, *arguments)
+        self._sequence += 1
+        heapq.heappush(self._heap, (self.now + delay if delay > 0 else self.now, self._sequence, action, arguments))
 
     def run_until(self, end: int, done: Callable[[], bool] | None = None) -> bool:
         """Run until `end`, or until `done` becomes true. Returns whether it did."""

@@ -6,7 +6,7 @@ survive what TCP rules out (loss, copies, reordering), so these can be switched 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from ringipam.core.events import DialFailed, Event, LinkDown, LinkUp, Received
@@ -94,9 +94,16 @@ class Network:
 
     def cut(self, source: str, target: str) -> None:
         """Block messages from `source` to `target`. Cuts of one direction are counted."""
-        self._cuts[source, target] = self._cuts.get((source, target), 0) + 1
-        for link, end in list(self._ends.items()):
-            if (end.host, end.other_host) in ((source, target), (target, source)):
+        self.cut_each([(source, target)])
+
+    def cut_each(self, directions: Iterable[tuple[str, str]]) -> None:
+        """Do what `cut` does for each source and target, with one pass over the links."""
+        links: dict[frozenset[str], list[int]] = {}
+        for link, end in self._ends.items():
+            links.setdefault(frozenset((end.host, end.other_host)), []).append(link)
+        for direction in directions:
+            self._cuts[direction] = self._cuts.get(direction, 0) + 1
+            for link in links.get(frozenset(direction), ()):
                 self._loop.after(self._rng.between(*CUT_NOTICED_MS), self._break_if_cut, link)
 
     def cut_between(self, one: Sequence[str], other: Sequence[str]) -> None:
