@@ -520,6 +520,13 @@ class World:
     def log(self, host: Host, level: str, text: str) -> None:
         self.logged.append((self.elapsed_ms, host.name, level, text))
 
+    def forget_past(self) -> None:
+        """Drop the requests that are over, the log and the ended leases. The checkers of campaigns need all three."""
+        self.requests = {number: request for number, request in self.requests.items() if request.open}
+        self.logged.clear()
+        for host in self.hosts.values():
+            host.past.clear()
+
     def _deliver(self, host: str, event: Event) -> None:
         self.hosts[host].deliver(event)
 

@@ -20,8 +20,7 @@ class NoAddressLeasedTwice(Checker):
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self._at: dict[int, dict[str, str]] = {}  # address → host → lease
-        self._of: dict[str, dict[str, int]] = {}  # host → lease → address
-        self._leases: dict[str, Lease] = {}  # all current leases, and perhaps some former ones
+        self._of: dict[str, dict[str, Lease]] = {}  # host → number → lease
         self._blocks: dict[tuple[str, str], Lease] = {}  # host and number → a leased block
 
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
@@ -57,22 +56,23 @@ class NoAddressLeasedTwice(Checker):
             self.fail(f"{lease.address} is leased on {host.name} (to {lease.id}) and on {other}")
         if host.name in holders and holders[host.name] != lease.lease:
             self.fail(f"{lease.address} is leased twice on {host.name}")
-        self._leases[lease.lease] = lease
         for (other, _), block in self._blocks.items():
             self._look(other, block, host.name, lease)
         if lease.class_ == BLOCK:
             self._blocks[host.name, lease.lease] = lease
             for other, mine in self._of.items():
-                for number in mine:
-                    self._look(host.name, lease, other, self._leases[number])
+                for held in mine.values():
+                    self._look(host.name, lease, other, held)
         holders[host.name] = lease.lease
-        self._of.setdefault(host.name, {})[lease.lease] = address
+        self._of.setdefault(host.name, {})[lease.lease] = lease
 
     def _drop(self, host: str, number: str) -> None:
         self._blocks.pop((host, number), None)
-        address = self._of.get(host, {}).pop(number, None)
-        if address is not None:
-            self._at[address].pop(host, None)
+        lease = self._of.get(host, {}).pop(number, None)
+        if lease is not None and lease.at in self._at:
+            self._at[lease.at].pop(host, None)
+            if not self._at[lease.at]:
+                del self._at[lease.at]
 
     def _look(self, owner: str, block: Lease, host: str, lease: Lease) -> None:
         """Inside a leased block only its host issues addresses, and only to requests that name it or a part of it.
