@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -12,12 +12,12 @@ from benchmarks.worker import ROOT
 
 
 @contextmanager
-def source_of(commit: str | None) -> Iterator[Path]:
-    """Yield a directory with `ringipam` and `benchmarks` of a commit; for None, the working tree."""
+def source_of(commit: str | None, packages: Sequence[str] = ("ringipam", "benchmarks")) -> Iterator[Path]:
+    """Yield a directory with these packages of a commit; for None, the working tree."""
     if commit is None:
         yield ROOT
         return
-    command = ["git", "archive", "--end-of-options", commit, "ringipam", "benchmarks"]
+    command = ["git", "archive", "--end-of-options", commit, *packages]
     archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         raise SystemExit(f"cannot read the commit {commit}: {archive.stderr.decode().strip()}")
