@@ -18,7 +18,6 @@ from typing import TextIO
 from ringipam.errors import RequestError
 from sim import features
 from sim.checkout import COMMAND, require_checkout
-from sim.compiled import build
 from sim.explore import command as explore_command
 from sim.faults import KINDS
 from sim.faults.situations import SITUATIONS
@@ -129,9 +128,6 @@ def _parser() -> argparse.ArgumentParser:
     small = commands.add_parser("explore", help="every order of events in small worlds")
     explore_command.add_arguments(small)
     small.set_defaults(do=explore_command.main)
-    fast = commands.add_parser("compile", help="a copy that runs campaigns faster, by mypyc")
-    fast.add_argument("directory", type=Path)
-    fast.set_defaults(do=_compile)
     broken = commands.add_parser("mutants", help="which checker notices each broken variant of the core")
     mutants.add_arguments(broken)
     broken.set_defaults(do=_mutants)
@@ -322,13 +318,6 @@ def _print(summary: Summary, unreached: list[str]) -> None:
 def _mutants(options: argparse.Namespace) -> int:
     require_checkout("`mutants`")
     return mutants.main(options)
-
-
-def _compile(options: argparse.Namespace) -> int:
-    require_checkout("`compile`")
-    build(options.directory)
-    print(f"compiled; for a campaign: cd {options.directory} && {sys.executable} -m sim campaign --seeds 0..19999")
-    return 0
 
 
 def _show_faults(options: argparse.Namespace) -> int:

@@ -66,7 +66,7 @@ def test_a_file_plays_alike_in_two_processes(site: Path, tmp_path: Path) -> None
     assert (site.parent / "1.html").read_text() == (site.parent / "2.html").read_text()
 
 
-@pytest.mark.parametrize("command", ["mutants", "compile fast", "run --seed 1 --mixed"])
+@pytest.mark.parametrize("command", ["mutants", "run --seed 1 --mixed"])
 def test_what_needs_a_checkout_says_so(site: Path, command: str) -> None:
     done = python(site, "-m", "ringipam_sim", *command.split())
 
