@@ -56,6 +56,9 @@ class Dialler(Part):
         """The peers with a usable link, which are not dialled."""
         self._timer = self.timers.new(self._dial)
         self.targets: dict[str, _Target] = {}
+        self._linked_at: dict[tuple[str, str], str] = {}
+        """The results of `_linked_member_at`, until a link or the address of a member changes."""
+        self._linked_at_for: object = None
         self.configured = dict.fromkeys(self.settings.dial, "")
         """The addresses that this host was launched with → the peer that answered there, or "".
 
@@ -159,7 +162,7 @@ class Dialler(Part):
     def follow_members(self) -> None:
         """Dial members without a link, up to `links_dialled_max` targets."""
         full = len(self.targets) >= self.settings.links_dialled_max
-        idle = [address for address, target in self._idle_targets() if not target.configured]
+        idle = [address for address, target in self.targets.items() if not target.configured and self._idle(target)]
         before = self._still_needed()
         addresses = {*map(self._address_of, self.members.others()), *before} if idle else ()
         for address in idle:
@@ -199,18 +202,17 @@ class Dialler(Part):
     def _is_linked(self, target: _Target) -> bool:
         return target.peer in self._by_peer or target.expected in self._by_peer
 
-    def _idle_targets(self) -> list[tuple[str, _Target]]:
-        """The targets that are `_idle`, with their addresses. A call for each would double the cost of a redial."""
-        targets, linked = self.targets.items(), self._by_peer
-        return [(address, target) for address, target in targets if not (target.dialling or target.peer in linked)]
-
     def _dial(self) -> None:
         now, next_ms = self.effects.now, NEVER
-        for address, target in self._idle_targets():
+        linked = self._by_peer
+        for address, target in self.targets.items():
+            # The first two tests only save calls: during a split, this runs a dozen times a second.
+            if target.peer in linked or target.due_ms >= next_ms or not self._idle(target):
+                continue
             if target.due_ms <= now:
                 target.dialling = True
                 self.effects.emit(Dial(address))
-            elif target.due_ms < next_ms:
+            else:
                 next_ms = target.due_ms
         self._timer.at(next_ms)
 
@@ -229,7 +231,7 @@ class Dialler(Part):
             target.accepts = event.has_connected
             self._back_off(target)
             self._timer.within(target.due_ms - self.effects.now)
-            if linked := self._linked_member_at(address):
+            if linked := self._linked_member_at(address, target):
                 self._reached(address)
                 target.expected = "" if self._needs_answer(target) else linked
             else:
@@ -241,10 +243,17 @@ class Dialler(Part):
                     if member.address == address:
                         self.members.probe_soon(member.peer)
 
-    def _linked_member_at(self, address: str) -> str:
+    def _linked_member_at(self, address: str, target: _Target) -> str:
         """Return a member with a usable link that is expected at an address, or ""."""
-        members = filter(None, map(self.members.get, self._by_peer))
-        return next((member.peer for member in members if self._is_at(member, address)), "")
+        known = list(self._by_peer), self.members.route_changes
+        if known != self._linked_at_for:
+            self._linked_at_for = known
+            self._linked_at.clear()
+        key = address, target.peer
+        if key not in self._linked_at:
+            members = filter(None, map(self.members.get, self._by_peer))
+            self._linked_at[key] = next((member.peer for member in members if self._is_at(member, address)), "")
+        return self._linked_at[key]
 
     def _needs_answer(self, target: _Target) -> bool:
         """Whether this host waits to hear who is at a PEER's address. A similar name proves nothing (`given`)."""
