@@ -33,7 +33,7 @@ from ringipam.api.views import (
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.conflicts.resolutions import Resolutions
 from ringipam.core.durable import Conflict
-from ringipam.core.holders.obstacles import Obstacles
+from ringipam.core.holders.obstacles import STARTING, Obstacles
 from ringipam.core.holders.wording import instead_of_release
 from ringipam.core.lasting.name_clashes import MachineNameClashes
 from ringipam.core.leases.allocator import Allocator
@@ -196,6 +196,8 @@ class Views(Part):
             return "idle", f"leaving the ring, waiting for {self._leaving.waiting_for()}"
         if not obstacle:
             return "ready", None
+        if obstacle == STARTING:
+            return "electing", obstacle
         if self.possession.complete():
             default = [one for one in self.ranges.all if self._is_default(one)]
             own = dict(self.table.available())  # these free addresses lie in blocks, or in another subnet

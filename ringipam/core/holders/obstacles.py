@@ -16,6 +16,7 @@ from ringipam.model.address import Range
 
 LEAVING = "this host is leaving the ring: allocate on another"
 HAS_FREE = "has some free"
+STARTING = "waiting for the hosts that own the addresses, which have just started"
 OWNERS_MAX = 4
 """How many owners an error names, unless only one more would be left."""
 STRANGERS = "other devices or the hosts use what is free: see `ringipam conflicts` and `ringipam why`"
@@ -68,9 +69,26 @@ class Obstacles:
             holders = self.owners(issuable, None)
             if any(holder["state"] == HAS_FREE for holder in holders):
                 return ""
+            if self._all_owners_learn(issuable):
+                return STARTING
             text = self.why_full([issuable], holders) or "its owners are not known yet"
             reasons.append(f"no free address in {source.subnet}: {text}")
         return "; ".join(reasons) or "the ranges are not known yet"
+
+    def _all_owners_learn(self, wanted: Range) -> bool:
+        """Whether only other hosts own a range, and none of them knows its addresses yet. Then it only seems full."""
+        owners = self._state.possession.ring.owners(*wanted)
+        return bool(owners) and all(self._learns(peer, wanted) for peer in owners)
+
+    def _learns(self, peer: str, wanted: Range) -> bool:
+        member = self._state.members.get(peer)
+        if member is None or peer == self._state.me or not self._state.members.reachable(peer):
+            return False
+        if self._searches.refusals.get((peer, wanted)) is Denial.NOT_YET:
+            return True
+        has_free = any(free for _, free in member.free)
+        has_used = any(area.leased or area.resting for area in member.usage)
+        return not has_free and not has_used
 
     def wrong_default(self) -> str:
         """The error for a --subnet outside the ranges. A host without --iprange notices only when it joins."""

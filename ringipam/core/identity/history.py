@@ -129,7 +129,7 @@ class History:
             verify = advice if self.trusts_from_ms is None else ""
             return f"waiting for {names}{more} to confirm that this host's data is current{verify}"
         if self.recovering and not self.fenced:
-            return "asking the other hosts for leases that this host had before its disk was lost"
+            return "this host has no data yet, and asks the other hosts whether it had leases before"
         return self.fenced
 
     def fence(self, reason: str, *, asked: bool = False, lost_data: bool = False) -> None:

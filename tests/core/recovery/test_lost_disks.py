@@ -261,7 +261,7 @@ def test_a_host_that_forms_a_ring_alone_asks_nobody_for_lost_leases() -> None:
         return bool(held)
 
     until(world, has_ring, 20_000)
-    assert not held[0], "`prime` returns while /readyz says that the disk was lost"
+    assert not held[0], "`prime` returns while /readyz says that the host asks for earlier leases"
 
 
 def test_restored_leases_are_not_shown_as_conflicts_while_the_new_peer_learns_the_ring() -> None:
