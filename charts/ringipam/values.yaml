@@ -34,6 +34,15 @@ nameField: spec.nodeName
 installArgs: []
 launchArgs: []
 
+# Serve /metrics, and the other requests that only read, on each node's address. Both Secrets are in kube-system.
+metrics:
+  enabled: false
+  port: 6785
+  # Required. A Secret of its own with the key "token", of at least 16 characters.
+  tokenSecret: ""
+  # A Secret with the keys "tls.crt" and "tls.key". Without it, the token is sent unencrypted, and `status` warns.
+  tlsSecret: ""
+
 # Where the container runtime looks for plugins and networks.
 cniBinDir: /opt/cni/bin
 cniConfDir: /etc/cni/net.d

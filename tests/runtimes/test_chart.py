@@ -16,6 +16,7 @@ from manifest import CHART, COMMAND, MANIFEST, VALUES, current, template
 
 from packages.tools import VERSION
 from ringipam.cli import build_parser
+from ringipam.model.config import parse_endpoint
 
 pytestmark = [pytest.mark.needs("helm"), pytest.mark.feature("nodes")]
 
@@ -56,6 +57,9 @@ def test_the_plain_manifest_sets_no_password_and_removes_no_node() -> None:
         ([*VALUES, "--set=podLabels.tier=1"], "podLabels"),
         ([*VALUES, "--set=updateStrategy.type=Recreate"], "updateStrategy"),
         ([*VALUES, "--set=updateStrategy.rollingUpdate.maxSurge=1"], "take maxSurge out"),
+        ([*VALUES, "--set=metrics.enabled=true"], "set metrics.tokenSecret"),
+        ([*VALUES, "--set=metrics.enabled=true,metrics.tokenSecret=ringipam"], "a Secret of its own"),
+        ([*VALUES, "--set=metrics.enabled=true,metrics.tokenSecret=ours,metrics.port=6783"], "another metrics.port"),
     ],
 )
 def test_unsafe_and_mistyped_values_are_refused(options: list[str], advice: str) -> None:
@@ -100,6 +104,25 @@ def test_tunnels_are_off_by_default_and_need_no_more_rights() -> None:
         tunnelled[kind][0]["args"].remove("--tunnels")
     assert tunnelled["containers"][0]["ports"].pop()["protocol"] == "UDP"
     assert tunnelled == plain
+
+
+def test_metrics_are_off_by_default_and_are_served_only_for_a_token_that_reads() -> None:
+    metrics = {"enabled": True, "port": 9785, "tokenSecret": "reader", "tlsSecret": "certificate"}
+    plain = rendered()["DaemonSet"]["spec"]["template"]["spec"]
+    pod = rendered(metrics=metrics)["DaemonSet"]["spec"]["template"]["spec"]
+
+    daemon = pod["containers"][0]
+    launch = build_parser().parse_args(daemon["args"])
+    secrets = [source["secret"] for source in pod["volumes"][0]["projected"]["sources"] if "secret" in source]
+    files = {f"/etc/ringipam/{item['path']}": secret["name"] for secret in secrets for item in secret["items"]}
+    assert not any(argument.startswith("--http") for argument in plain["containers"][0]["args"])
+    assert "http_token_file" not in launch
+    assert files[str(launch.http_read_token_file)] == "reader"
+    assert files[str(launch.http_cert)] == files[str(launch.http_key)] == "certificate"
+    for address in "192.168.77.1", "fd77::1":
+        assert parse_endpoint(launch.http.replace("$(NODE_IP)", address)) == (address, 9785)
+    assert daemon["ports"][-1] == {"name": "metrics", "containerPort": 9785, "hostPort": 9785, "protocol": "TCP"}
+    assert daemon["securityContext"] == plain["containers"][0]["securityContext"]
 
 
 def test_only_dns_adds_a_right() -> None:

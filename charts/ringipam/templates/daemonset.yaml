@@ -6,6 +6,8 @@
 {{- end }}
 {{- $annotations = mergeOverwrite $annotations (default dict .Values.podAnnotations) }}
 {{- $_ := set $annotations "checksum/config" (include (print .Template.BasePath "/configmap.yaml") . | sha256sum) }}
+{{- $metrics := default dict .Values.metrics }}
+{{- $metricsPort := default 6785 $metrics.port }}
 {{- $strategy := default dict .Values.updateStrategy -}}
 apiVersion: apps/v1
 kind: DaemonSet
@@ -109,6 +111,15 @@ spec:
             {{- if .Values.removeDeletedNodes }}
             - --kubernetes-remove-deleted
             {{- end }}
+            {{- if $metrics.enabled }}
+            # The brackets fit both IPv4 and IPv6.
+            - --http=[$(NODE_IP)]:{{ $metricsPort }}
+            - --http-read-token-file=/etc/ringipam/read-token
+            {{- if $metrics.tlsSecret }}
+            - --http-cert=/etc/ringipam/api.crt
+            - --http-key=/etc/ringipam/api.key
+            {{- end }}
+            {{- end }}
             {{- range .Values.launchArgs }}
             - {{ quote . }}
             {{- end }}
@@ -122,6 +133,9 @@ spec:
             - {name: peers, containerPort: 6783, hostPort: 6783, protocol: TCP}
             {{- if .Values.tunnels }}
             - {name: tunnels, containerPort: 6783, hostPort: 6783, protocol: UDP}
+            {{- end }}
+            {{- if $metrics.enabled }}
+            - {name: metrics, containerPort: {{ $metricsPort }}, hostPort: {{ $metricsPort }}, protocol: TCP}
             {{- end }}
           lifecycle:
             postStart:
@@ -170,6 +184,16 @@ spec:
               - secret:
                   name: {{ default "ringipam" .Values.existingSecret | quote }}
                   items: [{key: password, path: password}]
+              {{- if $metrics.enabled }}
+              - secret:
+                  name: {{ quote $metrics.tokenSecret }}
+                  items: [{key: token, path: read-token}]
+              {{- with $metrics.tlsSecret }}
+              - secret:
+                  name: {{ quote . }}
+                  items: [{key: tls.crt, path: api.crt}, {key: tls.key, path: api.key}]
+              {{- end }}
+              {{- end }}
         - name: data
           hostPath: {path: /var/lib/ringipam, type: DirectoryOrCreate}
         - name: socket
