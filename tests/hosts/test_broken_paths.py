@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import subprocess
 
 import pytest
 from daemons import until
@@ -66,3 +67,33 @@ def test_routes_tests_only_what_is_routed_and_running_and_names_a_cloud(make_lab
     drop_foreign_addresses(lab)
     run(*first.inside, "iptables", "-w", "-t", "nat", "-A", "POSTROUTING", "-s", RANGES[0], "-j", "MASQUERADE")
     assert FOREIGN_ADDRESSES in results(first)["failed"]
+
+
+def check(host: Host, *options: str) -> subprocess.CompletedProcess[str]:
+    command = [*host.inside, *RINGIPAM, "routes", "--check", "--socket", str(host.socket), *options]
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+
+
+def test_check_needs_no_container_and_fails_in_a_cloud_and_for_a_silent_host(make_lab) -> None:
+    lab = make_lab(2)
+    first, second = lab.hosts
+    lab.launch_all()
+    first.cli("prime")
+
+    passed = check(first, "--json")
+    assert passed.returncode == 0, passed.stderr
+    assert json.loads(passed.stdout) == {"tunnels": False, "paths": [{"host": "h2", "result": "ok", "detail": ""}]}
+    assert first.view("leases")["leases"] == []
+
+    first.allocate("setup")
+    drop_foreign_addresses(lab)
+    in_a_cloud = check(first)
+    assert in_a_cloud.returncode == 1
+    assert FOREIGN_ADDRESSES in in_a_cloud.stdout
+    assert [lease["id"] for lease in first.view("leases")["leases"]] == ["setup"]
+
+    second.stop()
+    until("h2 is missed", lambda: first.alive() == 0, 40)
+    alone = check(first)
+    assert alone.returncode == 1
+    assert "not tested: its daemon does not answer" in alone.stdout

@@ -54,6 +54,7 @@ def add_commands(commands: Commands) -> None:
             "--remove",
             "remove all routes, firewall rules and tunnels of ringipam from this host, which opens its networks",
         ),
+        flag("--check", "only test the way to each other host, without containers; fail unless all are reached"),
         flag("--no-test", "send no packets between containers"),
         *DAEMON,
     )
@@ -71,6 +72,13 @@ def add_commands(commands: Commands) -> None:
 
 
 def _routes(options: Namespace) -> None:
+    if options.check and (options.remove or options.no_test):
+        options.wrong_usage("--check goes with neither --remove nor --no-test")
+    if options.check:
+        from ringipam.features.routes.checking import check
+
+        check(options)
+        return
     if options.remove:
         _remove(options)
         return
@@ -87,6 +95,8 @@ def _routes(options: Namespace) -> None:
         print()
         results = [(one.host, one.source, one.target, f"{one.result}: {one.detail}") for one in tests]
         print_table(("HOST", "FROM", "TO", "PACKETS BETWEEN CONTAINERS"), results)
+        if any(test.result == "not tested" for test in tests):
+            print("`ringipam routes --check` tests the way without containers")
 
 
 def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:

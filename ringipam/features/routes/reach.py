@@ -95,7 +95,7 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
                 reached = {host: _targets(held[host], family, network, routing) for host in held.keys() - done}
                 if targets := {host: ats for host, ats in sorted(reached.items()) if ats}:
                     found += _check_family(netlink, spans, targets, routing)
-        why = "no container here is routed to one there; `ringipam setup` tests without one"
+        why = "no container here is routed to one there"
         why = why if os.geteuid() == 0 else "it needs root"
     except OSError as error:
         why = f"cannot send from a container: {error.strerror}"

@@ -12,14 +12,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
-from ringipam.errors import RequestError
 from ringipam.kernel.bans import without_bans
 from ringipam.kernel.links import links
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.pings import Outcome, Ping, icmp_packet, ping_all
 from ringipam.kernel.routes import way_to
-from ringipam.model.address import address_text, family_of, parse_address
+from ringipam.model.address import address_text, family_of
 from ringipam.model.config import PORT_DEFAULT, parse_endpoint
+from ringipam.terminal.paths import addresses_of
 
 SIZES = (9_000, 1_500, 1_480, 1_450, 1_420, 1_400, 1_380, 1_340, 1_280, 576)
 """Common limits of networks and tunnels."""
@@ -59,13 +59,6 @@ class Way(NamedTuple):
             off = f"{abs(self.clock_ahead_s):.0f} s {'ahead' if self.clock_ahead_s > 0 else 'behind'}"
             found.append(f"the clock of {host} is {off}, so the times in logs and leases will not match: set up NTP")
         return found
-
-
-def addresses_of(endpoint: str) -> list[int]:
-    with suppress(OSError, ValueError, RequestError):
-        found = socket.getaddrinfo(*parse_endpoint(endpoint), type=socket.SOCK_STREAM)
-        return [parse_address(str(one[4][0]).partition("%")[0]) for one in found]
-    return []
 
 
 def is_this_host(endpoint: str) -> bool:

@@ -46,6 +46,7 @@ from ringipam.node.store.files import replace_file
 from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
+from ringipam.terminal.paths import check_handshakes, check_paths
 from ringipam.terminal.progress import waits_for_daemon
 
 HEADER = """\
@@ -104,7 +105,7 @@ class _Setup:
         dialogue.carry_out(self._steps)
         found: dict[str, object] = {"ranges": list(map(str, role.ranges)), "cluster": role.cluster or None}
         lines: list[str] = []
-        tested: list[paths.Path] = []
+        tested = []
         if options.no_wait and not options.dry_run:
             lines.append("the daemon runs. To wait for the ring and test it, run `ringipam setup` again")
         elif not options.dry_run:
@@ -115,10 +116,10 @@ class _Setup:
                 self._follow_into_tunnels()
             with Client(SYSTEM_SOCKET) as daemon:
                 if in_tunnels:
-                    tested, status = tunnels.check_handshakes(daemon), daemon.status()
+                    tested, status = check_handshakes(daemon), daemon.status()
                     connections.fit_into_tunnels()
                 else:
-                    status, tested = daemon.status(), paths.check_paths(daemon, lease.at)
+                    status, tested = daemon.status(), check_paths(daemon, lease.at)
             dialogue.warn(text for text in status["warnings"] if text != FOUNDED_ALONE)
             if options.tunnels and not in_tunnels and not any("--tunnels" in text for text in status["warnings"]):
                 dialogue.warn([NO_TUNNELS if status["routes"] != "off" else NO_ROUTES])

@@ -18,6 +18,7 @@ from ringipam.model.address import Cidr, parse_range
 from ringipam.model.config import Config
 from ringipam.node import tls
 from ringipam.node.identity import OLDER_RING_MS
+from ringipam.terminal.paths import addresses_of
 from ringipam.terminal.progress import waits_for
 
 THREADS_MAX = 32
@@ -110,7 +111,7 @@ class Survey:
             )
 
     def _in_use(self) -> dict[Cidr, str]:
-        return ranges.in_use(address for peer in self._config.peers for address in checks.addresses_of(peer))
+        return ranges.in_use(address for peer in self._config.peers for address in addresses_of(peer))
 
     def _free_range(self) -> tuple[Cidr, ...]:
         proposed = ranges.propose(self._in_use())

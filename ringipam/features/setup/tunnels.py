@@ -1,4 +1,4 @@
-"""What `setup` does for tunnels: it offers them, gives `wireguard-go` its rights, and waits for the handshakes.
+"""What `setup` does for tunnels: it offers them, and gives `wireguard-go` its rights.
 
 A joining host learns only from its daemon whether the ring has tunnels. So the steps for `wireguard-go` can come after
 the daemon's start. Asking the kernel for WireGuard loads the module, so that is done only if tunnels are in question.
@@ -10,22 +10,17 @@ import os
 import pwd
 import shutil
 import stat
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 
-from ringipam import Client
 from ringipam.features import FEATURES
 from ringipam.features.setup import service
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import Record, Step
-from ringipam.features.setup.paths import AGAIN_S, Path
 from ringipam.kernel import wireguard
 from ringipam.model.config import PORT_DEFAULT
-from ringipam.model.paths import NO_PART
 from ringipam.terminal.programs import find_program
-from ringipam.terminal.progress import waits_for
 
 TUN = "/dev/net/tun"
 RIGHTS = f"""\
@@ -38,8 +33,6 @@ TemporaryFileSystem={wireguard.SOCKETS}:mode=1777,size=64k,noexec
 """
 QUESTION = f"Connect the hosts by encrypted tunnels, as clouds and several sites need (UDP port {PORT_DEFAULT})"
 INSTALL = f"install {wireguard.PROGRAM} (`apt install {wireguard.PROGRAM}`), or a kernel with WireGuard"
-WAIT_S = 15.0
-"""WireGuard repeats a handshake after 5 s."""
 
 
 def _lacks_wireguard() -> bool:
@@ -112,28 +105,3 @@ def resets() -> Iterator[Step]:
 def _unshare_sockets() -> None:
     shutil.chown(wireguard.SOCKETS, group=0)
     wireguard.SOCKETS.chmod(0o755)
-
-
-# ── handshakes ───────────────────────────────────────────────────────────────────────────────────
-
-
-def check_handshakes(daemon: Client) -> list[Path]:
-    """Wait for a handshake with each host that can be reached."""
-    waits_for("handshakes in the tunnels")
-    end_s = time.monotonic() + WAIT_S
-    while True:
-        alive = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] == "alive"}
-        found = daemon.tunnels()
-        paths = [_path(one["host"], one["problem"], found["problem"]) for one in found["hosts"] if one["host"] in alive]
-        is_ready = bool(found["addresses"]) and all(path.result != "failed" for path in paths)
-        if is_ready or found["problem"] == wireguard.MISSING or time.monotonic() > end_s:
-            return sorted(paths)
-        time.sleep(AGAIN_S)
-
-
-def _path(host: str, problem: str, own_problem: str) -> Path:
-    if own_problem:
-        return Path(host, "failed", f"this host has no tunnel: {own_problem}")
-    if problem == NO_PART:
-        return Path(host, "not tested", problem)
-    return Path(host, "failed", f"no tunnel leads there: {problem}") if problem else Path(host, "ok")

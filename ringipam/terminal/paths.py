@@ -1,0 +1,126 @@
+"""Tests the way to the other hosts without a container, for `setup` and `routes --check`.
+
+A ping goes from a lease of this host to the other host's own address. The request has a source of the cluster, and
+the answer has a destination of the cluster, which the other host must route here. So one ping tests both directions.
+With tunnels, a handshake shows that the way is open.
+"""
+
+from __future__ import annotations
+
+import socket
+import time
+from contextlib import suppress
+from typing import NamedTuple
+
+from ringipam import Client
+from ringipam.errors import RequestError
+from ringipam.kernel import wireguard
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.pings import answering
+from ringipam.kernel.routes import way_to
+from ringipam.model.address import family_of, parse_address, parse_cidr
+from ringipam.model.config import parse_endpoint
+from ringipam.model.paths import FOREIGN_ADDRESSES, NO_PART
+from ringipam.terminal.progress import waits_for
+
+WAIT_S = 6.0
+"""For so long the other hosts may need to learn their routes to this one."""
+HANDSHAKES_S = 15.0
+"""WireGuard repeats a handshake after 5 s."""
+AGAIN_S = 0.3
+NO_PINGS = "it answers no pings: allow ICMP between the hosts, also in a cloud's firewall, and test again"
+
+
+class Path(NamedTuple):
+    host: str
+    result: str
+    """`ok`, `failed` or `not tested`."""
+    detail: str = ""
+
+
+def check_paths(daemon: Client, source: int) -> list[Path]:
+    """Test the way from the leased address `source` to each host that can be reached."""
+    peers = {peer["name"]: peer["address"] for peer in daemon.peers()["peers"] if peer["state"] == "alive"}
+    status = daemon.status()
+    peers.pop(status["peer"]["name"], None)
+    if status["routes"] != "direct":
+        return [Path(host, "not tested", f"this host runs with --routes {status['routes']}") for host in peers]
+    waits_for("test packets between addresses of the cluster")
+    end_s, found = time.monotonic() + WAIT_S, dict[str, Path]()
+    while True:
+        found |= _try(daemon, source, peers)
+        peers = {host: address for host, address in peers.items() if found[host].result == "failed"}
+        if not peers or time.monotonic() > end_s:
+            return sorted(found.values())
+        time.sleep(AGAIN_S)
+
+
+def _try(daemon: Client, source: int, peers: dict[str, str]) -> dict[str, Path]:
+    report = daemon.routes()
+    if any(source in parse_cidr(part).range for part in report.get("unrouted", ())):  # 0.4 does not say it
+        return {host: Path(host, "not tested", "the first address lies in a network without routes") for host in peers}
+    routes = {one["host"]: one for one in report["routes"] if parse_cidr(one["prefix"]).family == family_of(source)}
+    found: dict[str, Path] = {}
+    targets: dict[str, int] = {}
+    for host, endpoint in peers.items():
+        route = routes.get(host)
+        own = [parse_address(route["via"])] if route and route["via"] else []
+        usable = [at for at in (*own, *addresses_of(endpoint)) if family_of(at) == family_of(source) and _source(at)]
+        if route and route["problem"]:
+            found[host] = Path(host, "failed", f"no route leads there. {route['problem']}")
+        elif usable:
+            targets[host] = usable[0]
+        else:
+            found[host] = Path(host, "not tested", f"no IPv{family_of(source)} address of that host is known")
+    try:
+        answered = answering(source, targets.values())
+        alive = answered | _answering_this_host({*targets.values()} - answered)
+        vanish = f"the hosts reach each other, but packets with addresses of the cluster vanish. {FOREIGN_ADDRESSES}"
+        for host, target in targets.items():
+            lost = Path(host, "failed", vanish) if target in alive else Path(host, "not tested", NO_PINGS)
+            found[host] = Path(host, "ok") if target in answered else lost
+    except OSError as error:
+        found |= {host: Path(host, "not tested", f"cannot send pings: {error.strerror}") for host in targets}
+    return found
+
+
+def _source(target: int) -> int | None:
+    with Netlink() as netlink:
+        way = way_to(netlink, target)
+    return way.source if way and not way.is_local else None
+
+
+def _answering_this_host(targets: set[int]) -> set[int]:
+    """Return the targets that answer a ping from this host's own address."""
+    sources = {target: source for target in targets if (source := _source(target))}
+    groups = {source: [target for target in sources if sources[target] == source] for source in sources.values()}
+    return {target for source, group in groups.items() for target in answering(source, group)}
+
+
+def addresses_of(endpoint: str) -> list[int]:
+    with suppress(OSError, ValueError, RequestError):
+        found = socket.getaddrinfo(*parse_endpoint(endpoint), type=socket.SOCK_STREAM)
+        return [parse_address(str(one[4][0]).partition("%")[0]) for one in found]
+    return []
+
+
+def check_handshakes(daemon: Client) -> list[Path]:
+    """Wait for a handshake with each host that can be reached."""
+    waits_for("handshakes in the tunnels")
+    end_s = time.monotonic() + HANDSHAKES_S
+    while True:
+        alive = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] == "alive"}
+        found = daemon.tunnels()
+        paths = [_path(one["host"], one["problem"], found["problem"]) for one in found["hosts"] if one["host"] in alive]
+        is_ready = bool(found["addresses"]) and all(path.result != "failed" for path in paths)
+        if is_ready or found["problem"] == wireguard.MISSING or time.monotonic() > end_s:
+            return sorted(paths)
+        time.sleep(AGAIN_S)
+
+
+def _path(host: str, problem: str, own_problem: str) -> Path:
+    if own_problem:
+        return Path(host, "failed", f"this host has no tunnel: {own_problem}")
+    if problem == NO_PART:
+        return Path(host, "not tested", problem)
+    return Path(host, "failed", f"no tunnel leads there: {problem}") if problem else Path(host, "ok")
