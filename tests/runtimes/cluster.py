@@ -17,10 +17,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from daemons import until
 from engines import CONTAINERD_CONFIG, Containerd, image
-from machine import PLUGINS, Machine
+from machine import PLUGINS, Machine, Running
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubectl")
 SERVICES = "10.96.0.0/12"  # the default of kubeadm
+PODS = "10.48.0.0/12"
 KUBECONFIG = "/etc/kubernetes/kubeconfig"
 VOLUME_PLUGINS = "/var/lib/kubelet/volume-plugins"  # the default is below /usr, which belongs to the whole system
 KUBECTL = ("env", f"KUBECONFIG={KUBECONFIG}", "HOME=/run/admin", "timeout", "180")
@@ -59,6 +60,7 @@ class Cluster:
         self.machines: list[Machine] = []
         self.control = control or machines[0]
         self._ringipam, self._for_wireguard_go = ringipam, for_wireguard_go
+        self._proxies: dict[str, Running] = {}
         self._connect(self.control)
         self._start_control_plane()
         self.add(*machines)
@@ -140,9 +142,18 @@ class Cluster:
         known = (f"--kubeconfig={KUBECONFIG}", f"--hostname-override=node{machine.number}")
         address = f"--node-ip={machine.address}"
         machine.start("kubelet", *known, address, "--config=/etc/kubernetes/kubelet.json", log="log.kubelet")
+        self.start_proxy(machine, PODS)
+
+    def start_proxy(self, machine: Machine, cluster_cidr: str) -> None:
+        """Start kube-proxy on a node, in place of the one that runs there."""
+        if machine.name in self._proxies:
+            self._proxies[machine.name].stop()
+        options = [f"--kubeconfig={KUBECONFIG}", f"--hostname-override=node{machine.number}"]
+        options.append(f"--cluster-cidr={cluster_cidr}")
         # The limits of connection tracking belong to the whole system, so kube-proxy leaves them alone.
         limits = ("max-per-core", "tcp-timeout-established", "tcp-timeout-close-wait")
-        machine.start("kube-proxy", *known, *(f"--conntrack-{limit}=0" for limit in limits), log="log.kube-proxy")
+        options += [f"--conntrack-{limit}=0" for limit in limits]
+        self._proxies[machine.name] = machine.start("kube-proxy", *options, log="log.kube-proxy")
 
 
 def lend_programs(containerd: Containerd, *, for_wireguard_go: bool = False) -> None:

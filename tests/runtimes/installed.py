@@ -30,10 +30,18 @@ class Pod:
     machine: Machine
 
 
+def section(heading: str) -> str:
+    """Return the page from this heading to the next."""
+    return re.split(r"\n##+ ", PAGE.partition(f"## {heading}\n")[2])[0]
+
+
+def yaml_blocks(heading: str) -> list[str]:
+    return re.findall(r"(?s)```yaml\n(.*?)```", section(heading))
+
+
 def commands(heading: str) -> list[str]:
-    """Return the commands of `kubectl` and `helm` from this heading to the next."""
-    section = re.split(r"\n##+ ", PAGE.partition(f"## {heading}\n")[2])[0]
-    found = re.findall(r"(?m)^# ((?:kubectl|helm) (?:.*\\\n)*.*)", section)
+    """Return the commands of `kubectl` and `helm` in a section."""
+    found = re.findall(r"(?m)^# ((?:kubectl|helm) (?:.*\\\n)*.*)", section(heading))
     assert found, heading
     return found
 
