@@ -330,6 +330,11 @@ class Dialler(Part):
             return
         if text in target.logged:
             self.effects.warnings[f"dial {address}"] = text
+        elif target.is_guess and not (target.configured or target.peer or target.accepts):
+            # There is no ring yet, and the daemons of a first installation start one after the other.
+            target.logged.add(text)
+            self.effects.warnings[f"dial {address}"] = text
+            self.effects.log("info", text, kind="dial")
         else:
             target.logged.add(text)
             self.effects.warn(f"dial {address}", text)

@@ -151,6 +151,17 @@ def test_a_member_lists_seldom_and_does_not_warn_of_nodes_without_a_daemon() -> 
     assert dialled(world, "h3") <= {"h1", "h2"}
 
 
+def test_before_the_ring_a_node_without_a_daemon_is_shown_in_status_and_logged_as_no_warning() -> None:
+    world = no_ring()
+    start(world, "h1")
+
+    dial(world, "h1", "h1", "h2")
+    world.run_for(10_000)
+
+    assert [level for _, _, level, text in world.logged if "cannot reach h2" in text] == ["info"]
+    assert "cannot reach h2" in str(warnings(world, "h1"))
+
+
 def test_a_member_that_is_cut_off_lists_often() -> None:
     world = formed()
     world.crash("h1")
