@@ -6,7 +6,8 @@ which keep containers apart on purpose. Before we accept a packet, we show it to
 `--internal` networks.
 
 To and from the outside: Docker and ufw set the policy of FORWARD to DROP. Then we call a second chain at the end of
-FORWARD, for the containers of `cni install` and `podman create`. It overrides the policy, and no rule.
+FORWARD, for the containers of `cni install` and `podman create`, and for connections that this host has translated to a
+container of another host, as for a node port. It overrides the policy, and no rule.
 
 Some programs move their rules back to the first or last place. We never take these places from them: a call stays where
 it is while only rules that cannot drop a packet are in its way.
@@ -20,6 +21,7 @@ import re
 import shutil
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from ipaddress import IPv4Address, IPv6Address
 from itertools import takewhile
 
 from ringipam.kernel.opening import Opening
@@ -28,8 +30,9 @@ from ringipam.model.address import Cidr
 
 PREFIX = "RINGIPAM-"
 """Of the names of our chains. Each daemon of a host has its own ones, named after its port."""
-ENDS = "", "-TO", "-NET"
-"""Each chain that we call has a second one for the destinations, and may have a third one for networks."""
+ENDS = "", "-TO", "-NET", "-OTHER"
+"""Each chain that we call has a second one for the destinations. It may have one for networks, and one that tells
+packets for another container from those for the sender itself."""
 PROGRAMS = {4: "iptables", 6: "ip6tables"}
 HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING", "mangle": "FORWARD"}
 """Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28, and in
@@ -39,6 +42,8 @@ MASQUERADED = "-m addrtype --src-type LOCAL", "-m conntrack --ctstate DNAT"
 those of strangers, as their source stays."""
 ROUTED = "veth+"
 """The plugin `ptp` connects containers without a bridge, by interfaces with such names. `+` stands for any end."""
+UNMARKED = "-m mark --mark 0x0/0x6000"
+"""kube-proxy (0x4000) and the plugin `portmap` (0x2000) mark the packets that they want masqueraded."""
 INSTALLED = ROUTED, "ringipam0"
 """The interfaces of the networks of `cni install`."""
 CONNECTED = *INSTALLED, "podman+"
@@ -79,7 +84,7 @@ def admit(opening: Opening, written: Written | None = None) -> int:
             if is_needed and (table != "raw" or listed.rules):
                 chains |= _between_hosts(first, table, wanted, listed.separations)
             if table == "filter" and listed.drops:
-                chains |= _past_the_policy(last, wanted.ranges, listed.docker_bridges())
+                chains |= _past_the_policy(last, wanted, listed.docker_bridges())
             transactions += listed.keep(chains, first, last, is_written=written.pop((program, table), {}) == chains)
             written[program, table] = chains
     return transactions
@@ -140,57 +145,110 @@ def _called(port: int) -> tuple[str, str]:
 
 
 def _between_hosts(name: str, table: str, wanted: Opening, separations: Iterable[str]) -> Chains:
-    """The first chain tests the source, and the second one the destination.
+    """Return the chains that we call first. The chain `name` tests the source, and `name-TO` the destination."""
+    if table == "mangle":
+        return _clamping(name, wanted)
+    if table == "nat":
+        return _keeping_sources(name, wanted)
+    return _accepting(name, table, wanted, separations)
+
+
+def _clamping(name: str, wanted: Opening) -> Chains:
+    """These rules are in `mangle`, as kube-proxy accepts packets before our chain in `filter`."""
+    ways = _through("-i", wanted.devices) + _through("-o", wanted.devices)
+    return {
+        name: [f"{way} -j {name}-TO" for way in ways],
+        f"{name}-TO": ["-p tcp --tcp-flags SYN,RST SYN -j TCPMSS --clamp-mss-to-pmtu"],
+    }
+
+
+def _keeping_sources(name: str, wanted: Opening) -> Chains:
+    """Packets between containers keep their source address.
+
+    A translated packet keeps it only between routed containers, as their answers always come back through this host. On
+    a bridge, an answer can go straight to the sender, and is then not translated back. A container that reaches itself
+    needs another source, too.
+
+    iptables refuses `-i` only in POSTROUTING itself. Before Linux 5.5 it matches nothing, so the source is not kept.
+    """
+    ways = ["-m conntrack ! --ctstate DNAT"]
+    ways += [f"-i {ROUTED} {leaving} {UNMARKED}" for leaving in _through("-o", wanted.devices)]
+    local = f"-i {ROUTED} -o {ROUTED} {UNMARKED}"
+    not_to_unrouted = [f"-d {part} -j RETURN" for part in wanted.unrouted]
+    entering = [f"-o {wanted.tunnel} {test}" for test in MASQUERADED] if wanted.tunnel else []
+    return {
+        name: [
+            *(f"{card} -j RETURN" for card in _through("-o", wanted.cards)),
+            *(f"-s {part} {way} -j MASQUERADE" for way in entering for part in wanted.unrouted),
+            *(f"-s {part} -j RETURN" for part in wanted.unrouted),
+            *(f"-s {managed} {way} -j {name}-TO" for way in ways for managed in wanted.ranges),
+            *(f"-s {managed} ! -d {managed} {local} -j {name}-TO" for managed in wanted.ranges),
+            *(f"-s {managed} -d {managed} {local} -j {name}-OTHER" for managed in wanted.ranges),
+            *(f"-s {managed} -j RETURN" for managed in wanted.ranges if entering),
+            *(f"{way} -j MASQUERADE" for way in entering),
+        ],
+        f"{name}-TO": [*not_to_unrouted, *(f"-d {managed} -j ACCEPT" for managed in wanted.ranges)],
+        f"{name}-OTHER": [*not_to_unrouted, *(f"{test} -j ACCEPT" for test in _differences(wanted.ranges))],
+    }
+
+
+def _differences(ranges: Sequence[Cidr]) -> Iterator[str]:
+    """Yield tests, of which one holds if source and destination are different addresses of one range.
+
+    They go bit by bit, as iptables cannot compare two fields. `-m bpf` could, but not every kernel has it, and `nft`
+    cannot load a saved ruleset that uses it.
+    """
+    widest = max(ranges, key=lambda managed: managed.size)
+    address = IPv4Address if widest.family == 4 else IPv6Address
+    for bit in range(widest.size.bit_length() - 1):
+        mask = address(1 << bit)
+        yield f"-s {mask}/{mask} ! -d {mask}/{mask}"
+        yield f"! -s {mask}/{mask} -d {mask}/{mask}"
+
+
+def _accepting(name: str, table: str, wanted: Opening, separations: Iterable[str]) -> Chains:
+    """Return the chains for `filter` or `raw`.
 
     A host's own address can lie in an unrouted part, so each chain tests the hosts before it leaves for those parts.
     """
-    arriving, leaving = _through("-i", wanted.devices), _through("-o", wanted.devices)
-    if table == "mangle":  # here, as kube-proxy accepts packets before our chain in `filter`
-        clamp = "-p tcp --tcp-flags SYN,RST SYN -j TCPMSS --clamp-mss-to-pmtu"
-        return {name: [f"{way} -j {name}-TO" for way in (*arriving, *leaving)], f"{name}-TO": [clamp]}
-    entering = [f"-o {wanted.tunnel} {test}" for test in MASQUERADED] if wanted.tunnel and table == "nat" else []
-    ways = {"filter": arriving + leaving, "raw": arriving, "nat": []}[table]
-    hosts, accepting = wanted.hosts if ways else (), (*separations, "ACCEPT")
-    more = {
-        "filter": [f"-i {ROUTED} -o {ROUTED}"],
-        "raw": [],
-        # A container that reaches itself by a published port needs another source address.
-        "nat": ["-m conntrack ! --ctstate DNAT"],
-    }[table]
-    # Docker has one bridge for a network. So one end is ours, and what Docker says of its own bridge still counts.
-    sides = {"filter": ("-i", "-o"), "raw": ("-i",), "nat": ()}[table] if wanted.networks else ()
-    networks = {f"{name}-NET": [f"-s {one} -d {other} -j ACCEPT" for one, other in wanted.networks]} if sides else {}
-    return networks | {
-        name: [
-            *(f"{card} -j RETURN" for card in _through("-o" if table == "nat" else "-i", wanted.cards)),
-            *(f"{side} {device} -j {name}-NET" for side in sides for device in CONNECTED),
-            *(f"-s {host} {way} -j {name}-TO" for way in ways for host in hosts),
-            *(f"-s {part} {way} -j MASQUERADE" for way in entering for part in wanted.unrouted),
-            *(f"-s {part} -j RETURN" for part in wanted.unrouted),
-            *(f"-s {one} {way} -j {name}-TO" for way in (*ways, *more) for one in wanted.ranges),
-            *(f"-s {one} -j RETURN" for one in wanted.ranges if entering),
-            *(f"{way} -j MASQUERADE" for way in entering),
-        ],
-        f"{name}-TO": [
-            *(f"-d {host} -j {target}" for host in hosts for target in accepting),
-            *(f"-d {part} -j RETURN" for part in wanted.unrouted),
-            *(f"-d {one} -j {target}" for one in wanted.ranges for target in accepting),
-        ],
-    }
+    sides = ("-i", "-o") if table == "filter" else ("-i",)
+    ways = [way for side in sides for way in _through(side, wanted.devices)]
+    local_ways = [f"-i {ROUTED} -o {ROUTED}"] if table == "filter" else []
+    hosts = wanted.hosts if ways else ()
+    targets = *separations, "ACCEPT"
+    chains: Chains = {}
+    sources = [f"{card} -j RETURN" for card in _through("-i", wanted.cards)]
+    if wanted.networks:
+        # Docker has one bridge for a network. So one end is ours, and what Docker says of its own bridge still counts.
+        sources += [f"{side} {device} -j {name}-NET" for side in sides for device in CONNECTED]
+        chains[f"{name}-NET"] = [f"-s {source} -d {target} -j ACCEPT" for source, target in wanted.networks]
+    chains[name] = [
+        *sources,
+        *(f"-s {host} {way} -j {name}-TO" for way in ways for host in hosts),
+        *(f"-s {part} -j RETURN" for part in wanted.unrouted),
+        *(f"-s {managed} {way} -j {name}-TO" for way in ways + local_ways for managed in wanted.ranges),
+    ]
+    chains[f"{name}-TO"] = [
+        *(f"-d {host} -j {target}" for host in hosts for target in targets),
+        *(f"-d {part} -j RETURN" for part in wanted.unrouted),
+        *(f"-d {managed} -j {target}" for managed in wanted.ranges for target in targets),
+    ]
+    return chains
 
 
 def _through(option: str, devices: Iterable[str]) -> list[str]:
     return [f"{option} {json.dumps(device, ensure_ascii=False)}" for device in devices]  # they may contain quotes
 
 
-def _past_the_policy(name: str, inside: Sequence[Cidr], bridges: Iterable[str]) -> Chains:
+def _past_the_policy(name: str, wanted: Opening, bridges: Iterable[str]) -> Chains:
     """Containers may begin connections, except to other networks of this host. Others reach only published ports."""
     expected = "-m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT"
-    inward = [f"-o {device} -d {one}" for device in CONNECTED for one in inside]
+    inward = [f"-o {device} -d {managed}" for device in CONNECTED for managed in wanted.ranges]
     return {
         name: [
             *(f"{way} {expected}" for way in inward),
-            *(f"-i {device} -s {one} -j {name}-TO" for device in CONNECTED for one in inside),
+            *(f"-i {device} -s {managed} -j {name}-TO" for device in CONNECTED for managed in wanted.ranges),
+            *_translated_to_other_hosts(wanted),
         ],
         f"{name}-TO": [
             expected,
@@ -199,6 +257,19 @@ def _past_the_policy(name: str, inside: Sequence[Cidr], bridges: Iterable[str]) 
             "-j ACCEPT",
         ],
     }
+
+
+def _translated_to_other_hosts(wanted: Opening) -> Iterator[str]:
+    """Yield rules for the end of a chain. They test the connection, not the packet, so that ICMP errors pass too."""
+    if not wanted.devices:
+        return
+    translated = "-m conntrack --ctstate DNAT --ctreplsrc"
+    for part in wanted.unrouted:
+        yield f"{translated} {part} -j RETURN"
+    for side, direction in ("-o", "ORIGINAL"), ("-i", "REPLY"):
+        for way in _through(side, wanted.devices):
+            for managed in wanted.ranges:
+                yield f"{way} {translated} {managed} --ctdir {direction} -j ACCEPT"
 
 
 class _Table:

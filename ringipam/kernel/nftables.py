@@ -5,7 +5,8 @@ help. Our rules go to the top of each chain that could drop or masquerade such p
 program that made the table may remove them at any time, or own the table, so that nobody else can change it.
 
 A forward chain with `policy drop` also gets rules at its end. They let the containers of `cni install` and
-`podman create` reach the outside, and the outside their published ports.
+`podman create` reach the outside, and the outside their published ports. They also pass connections that this host has
+translated to a container of another host, as for a node port.
 
 Docker closes its `--internal` networks in chains that come after our rules. So our rules leave their bridges out.
 
@@ -43,6 +44,8 @@ FAMILIES = {"ip": (4,), "ip6": (6,), "inet": (4, 6)}
 PROTOCOLS = {4: "ip", 6: "ip6"}
 OWNED = "another program owns it"
 DOCKER = "docker-bridges"
+CNI_MASQUERADE = "cni_plugins_masquerade"
+"""The table for the option `ipMasq` of the CNI plugins."""
 POLICIES = ("kube-", "calico", "cilium", "antrea", "weave", "azure-npm", "ovn-")
 """Tables whose names begin like this keep containers apart on purpose."""
 TABLE = re.compile(r"^table (ip|ip6|inet) (\S+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
@@ -125,8 +128,8 @@ def admit(opening: Opening, tables: KnownTables | None = None) -> dict[Table, Cl
             commands: list[Json] = []
             internal = INTERNAL.findall(text) if table.name == DOCKER else []
             for chain in _chains(table, text):
-                first = [rule for part in parts for rule in _rules(chain.hook, part, internal)]
-                last = [rule for part in parts if chain.drops for rule in _past_the_policy(part.ranges)]
+                first = [rule for part in parts for rule in _rules(table, chain.hook, part, internal)]
+                last = [rule for part in parts if chain.drops for rule in _past_the_policy(part)]
                 commands += _commands(chain, f"{MARK}{opening.port} ", first, last)
             _change(commands)
         except OSError as error:
@@ -242,7 +245,7 @@ def _commands(chain: _Chain, mine: str, first: list[list[Json]], last: list[list
     return deletions + [{verb: {"rule": {**chain.place, "comment": mark, "expr": rule}}} for verb, mark, rule in added]
 
 
-def _rules(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Json]]:
+def _rules(table: Table, hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Json]]:
     """Return the rules for the top of a chain, for one family. `internal` are bridges that stay closed."""
     if not (hook and wanted.ranges and (wanted.devices or wanted.networks)):
         return []
@@ -259,10 +262,14 @@ def _rules(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Jso
 
     among_containers = [*containers("saddr"), *containers("daddr"), ACCEPT]
     if hook == "postrouting":
-        # A container that reaches itself by a published port needs another source address.
         # nft would list `== 0` with the operator `!`. Podman's netavark cannot parse that, and starts no container.
+        untranslated = _match({"&": [{"ct": {"key": "status"}}, "dnat"]}, "dnat", "!=")
+        # As in firewall.py, a translated packet keeps its source only between routed containers. A container that
+        # reaches itself needs another source, which any table may give it, except that of `ipMasq`.
+        exits = [*wanted.devices, _pattern(ROUTED)] if table.name == CNI_MASQUERADE else wanted.devices
         return [
-            [_match({"&": [{"ct": {"key": "status"}}, "dnat"]}, "dnat", "!="), *beside("oifname"), *among_containers]
+            [untranslated, *beside("oifname"), *among_containers],
+            *([*interfaces(iifname=_pattern(ROUTED), oifname=name), *among_containers] for name in exits),
         ]
     pairs = [among_containers]
     if wanted.hosts:
@@ -285,12 +292,12 @@ def _rules(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Jso
     return rules
 
 
-def _past_the_policy(inside: Sequence[Cidr]) -> list[list[Json]]:
+def _past_the_policy(wanted: Opening) -> list[list[Json]]:
     """Containers may begin connections, except to other networks of this host. Others reach only published ports."""
-    if not inside:
+    if not wanted.ranges:
         return []
     outward, inward = (
-        [[_match({"meta": {"key": key}}, _pattern(device)), _within(field, inside)] for device in CONNECTED]
+        [[_match({"meta": {"key": key}}, _pattern(device)), _within(field, wanted.ranges)] for device in CONNECTED]
         for key, field in (("iifname", "saddr"), ("oifname", "daddr"))
     )
     expected = (
@@ -301,7 +308,20 @@ def _past_the_policy(inside: Sequence[Cidr]) -> list[list[Json]]:
     return [
         *([*way, test, ACCEPT] for way in (*inward, *outward) for test in expected),
         *([*way, *to, ACCEPT] for way in outward for to in (*inward, elsewhere)),
+        *_translated_to_other_hosts(wanted),
     ]
+
+
+def _translated_to_other_hosts(wanted: Opening) -> Iterator[list[Json]]:
+    """These rules test the connection, not the packet, so that ICMP errors pass too."""
+    endpoint = {"ct": {"key": f"{PROTOCOLS[wanted.ranges[0].family]} saddr", "dir": "reply"}}
+    translated = [_match({"ct": {"key": "status"}}, "dnat", "in"), _match(endpoint, _prefixes(wanted.ranges))]
+    if wanted.unrouted:
+        translated.append(_match(endpoint, _prefixes(wanted.unrouted), "!="))
+    for side, direction in ("oifname", "original"), ("iifname", "reply"):
+        for device in wanted.devices:
+            way = _match({"meta": {"key": side}}, device), _match({"ct": {"key": "direction"}}, direction)
+            yield [*way, *translated, ACCEPT]
 
 
 def _pattern(device: str) -> str:
@@ -310,7 +330,11 @@ def _pattern(device: str) -> str:
 
 
 def _within(field: str, ones: Sequence[Cidr], operator: str = "==") -> Json:
-    return _match(_field(field, ones[0].family), {"set": list(map(_prefix, ones))}, operator)
+    return _match(_field(field, ones[0].family), _prefixes(ones), operator)
+
+
+def _prefixes(prefixes: Sequence[Cidr]) -> Json:
+    return {"set": list(map(_prefix, prefixes))}
 
 
 def _between(pairs: Sequence[tuple[Cidr, Cidr]]) -> Json:

@@ -60,7 +60,7 @@ def test_the_rule_of_release_0_3_is_replaced(tmp_path: Path, hosts: int) -> None
 
         until("netavark can read its table", lambda: not unknown_operators(host), 60)
         if hosts > 1:
-            until("sources are kept", lambda: nft(host, "list chain inet netavark POSTROUTING").count("ringipam") == 2)
+            until("sources are kept", lambda: nft(host, "list chain inet netavark POSTROUTING").count("ringipam") == 4)
             assert not unknown_operators(host)
         else:
             assert "ringipam" not in nft(host, "list table inet netavark")

@@ -2,6 +2,10 @@
 
 They come after the translation of published ports, and before routing. A packet between hosts meets them twice. The
 sending host drops too, before masquerading can give a container's packet the address of the host.
+
+A Service of Kubernetes is open to all containers, like a published port. But only the sending host translates its
+address, and the endpoint's host sees a packet for a container's own address. So a translated packet that crosses the
+border of a network gets the address of the sending host, which every filter lets in.
 """
 
 from __future__ import annotations
@@ -48,7 +52,12 @@ class Filter(NamedTuple):
             "ct status dnat accept",
             *chain(*map(self._new, PROTOCOLS)),
         ]
-        return "\n".join(("chain networks {", *rules, "}"))
+        crossing = [
+            # Before other tables, which keep the source of packets between containers.
+            "type nat hook postrouting priority 98",
+            *chain(*map(self._crossing, PROTOCOLS)),
+        ]
+        return "\n".join(("chain networks {", *rules, "}", "chain services {", *crossing, "}"))
 
     def _forged(self, family: int) -> Iterator[str]:
         """A container must not pose as a member. Its host knows where the source really is.
@@ -67,16 +76,35 @@ class Filter(NamedTuple):
         yield f"{ip} daddr {inside}{local} fib saddr . iif oif missing drop"
 
     def _new(self, family: int) -> Iterator[str]:
-        ip, hosts = PROTOCOLS[family], sorted(host for host in self.hosts if family_of(host) == family)
         if not (inside := self._inside(family)):
             return
-        pairs = (f"{source} . {target}" for source, target in self.networks.pairs() if source.family == family)
-        yield f"{ip} saddr . {ip} daddr {members(pairs)} accept"
-        if hosts:
+        ip = PROTOCOLS[family]
+        yield f"{self._within_a_network(family)} accept"
+        if hosts := sorted(host for host in self.hosts if family_of(host) == family):
             yield f'{ip} saddr {members(map(address_text, hosts))} accept comment "{HOSTS}"'
         yield f"{ip} daddr {inside} drop"
-        if containers := _spans(difference(self.ranges, [*self.others, *((at, at + 1) for at in hosts)]), family):
+        if containers := self._containers(family):
             yield f"{ip} saddr {inside} {ip} daddr {containers} drop"
+
+    def _crossing(self, family: int) -> Iterator[str]:
+        """Masquerade the translated packets between containers that `_new` would drop on another host."""
+        inside = self._inside(family)
+        containers = self._containers(family)
+        if not (inside and containers):
+            return
+        ip = PROTOCOLS[family]
+        yield f"{self._within_a_network(family)} accept"
+        yield f"ct status dnat {ip} saddr {containers} {ip} daddr {inside} masquerade"
+        yield f"ct status dnat {ip} saddr {inside} {ip} daddr {containers} masquerade"
+
+    def _within_a_network(self, family: int) -> str:
+        ip = PROTOCOLS[family]
+        pairs = (f"{source} . {target}" for source, target in self.networks.pairs() if source.family == family)
+        return f"{ip} saddr . {ip} daddr {members(pairs)}"
+
+    def _containers(self, family: int) -> str:
+        hosts = ((host, host + 1) for host in self.hosts)
+        return _spans(difference(self.ranges, [*self.others, *hosts]), family)
 
     def _inside(self, family: int) -> str:
         return _spans(merged(self._subnets()), family)

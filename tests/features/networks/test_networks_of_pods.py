@@ -12,14 +12,14 @@ import signal
 import sys
 import tomllib
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from itertools import permutations
 from pathlib import Path
 
 import pytest
 from boxes import WAIT_S, Box, open_among
 from lab import RINGIPAM, entering, rings_equal, run
-from rulesets import drop_foreign_addresses
+from rulesets import drop_foreign_addresses, table
 
 from ringipam import Client
 from ringipam.kernel.wireguard import is_in_kernel
@@ -126,6 +126,21 @@ def open_between_networks(pods: Pods) -> list[str]:
     return open_among((pods[one], pods[other]) for one, other in permutations(pods, 2) if one[:-1] != other[:-1])
 
 
+def check_services(site: Site, pods: Pods) -> None:
+    """Give each pod a Service on h1 and h2, as kube-proxy does. All pods must reach all Services."""
+    services = {name: (f"10.96.0.{number}", f"fd96::{number}") for number, name in enumerate(pods, 1)}
+    rules = ["type nat hook prerouting priority dstnat"]
+    for name, pod in pods.items():
+        for ip, service, endpoint in zip(("ip", "ip6"), services[name], pod.addresses, strict=True):
+            rules.append(f"{ip} daddr {service} dnat {ip} to {endpoint}")
+    with ExitStack() as stack:
+        for machine in site.machines[:2]:
+            stack.enter_context(table(machine, "inet kube-proxy", f"chain services {{ {'; '.join(rules)}; }}"))
+        for source, target in permutations(pods, 2):
+            pods[source].await_reach(*services[target])
+        assert open_between_networks(pods) == []
+
+
 def has_filter(machine: Machine) -> bool:
     return "chain networks" in machine.run("nft", "list", "table", *TABLE, check=False)
 
@@ -135,6 +150,15 @@ def test_the_pods_of_a_namespace_reach_only_each_other_in_both_families(site: Si
     assert open_between_networks(pods) == []
     for machine in site.machines[:2]:
         Box(machine.name, machine.inside).await_reach(*pods["shop2"].addresses)
+
+
+def test_a_service_is_open_to_all_pods_on_every_host_and_the_pods_stay_closed(site: Site, pods: Pods) -> None:
+    with ExitStack() as undo:
+        for machine in site.machines[:2]:  # a link-local address cannot be the source of a routed packet
+            address = f"fd77::{machine.number}/64", "dev", "br0"
+            machine.run("ip", "address", "add", *address, "nodad")
+            undo.callback(machine.run, "ip", "address", "del", *address)
+        check_services(site, pods)
 
 
 def test_pods_find_only_the_names_of_their_network(site: Site, pods: Pods) -> None:
@@ -225,7 +249,7 @@ def test_tunnels_keep_the_same_pods_and_hosts_apart(tmp_path: Path) -> None:
         drop_foreign_addresses(site)
         h1, _, h3 = site.machines
         pods = start_pods(site)
-        assert open_between_networks(pods) == []
+        check_services(site, pods)
 
         Box("h1", h1.inside).await_reach(*pods["shop2"].addresses)
         left_out = Box("h3", h3.inside)

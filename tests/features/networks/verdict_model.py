@@ -25,7 +25,7 @@ def _has(element: str, address: Address) -> bool:
 
 def accepts(chain: str, source: Address, target: Address) -> bool:
     """For a packet that is forwarded, is no answer, was not translated, and has its true source."""
-    for rule in chain.splitlines()[2:-1]:
+    for rule in chain.partition("\n}")[0].splitlines()[2:]:
         if re.match("fib |icmpv6 |ct ", rule) or "oif missing" in rule:
             continue
         packet = {"saddr": [source], "daddr": [target]}
