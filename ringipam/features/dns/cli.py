@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from typing import TYPE_CHECKING
 
 from ringipam.errors import RequestError
 from ringipam.terminal.arguments import (
@@ -21,6 +22,9 @@ from ringipam.terminal.arguments import (
     free_text,
 )
 from ringipam.terminal.output import print_json, print_rows
+
+if TYPE_CHECKING:
+    from ringipam.results import DnsRecordDict
 
 CONNECT = (
     "Run it as root, on each host. It leases a block for this host, and writes bip, dns and dns-search into Docker's"
@@ -76,16 +80,32 @@ def _list(options: Namespace) -> None:
     if options.json:
         print_json(found)
     elif options.hosts:
-        current = {one["name"] for one in records if one["reachable"]}
-        for one in records:
-            if one["reachable"] or one["name"] not in current:
-                print(f"{one['address']}\t{one['name']}.{domain} {one['name']}")
+        for record in _answered(records):
+            print(f"{record['address']}\t{record['name']}.{domain} {record['name']}")
     else:
-        rows = [
-            (f"{one['name']}.{domain}", one["address"], one["host"], "" if one["reachable"] else "cannot be reached")
-            for one in records
-        ]
+        rows = [(f"{record['name']}.{domain}", record["address"], record["host"], _state(record)) for record in records]
         print_rows(("NAME", "ADDRESS", "HOST", "STATE"), rows, "no names", optional=1)
+
+
+def _is_healthy(record: DnsRecordDict) -> bool:
+    """A daemon of release 0.5 does not say."""
+    return record.get("healthy", True)
+
+
+def _state(record: DnsRecordDict) -> str:
+    if not record["reachable"]:
+        return "cannot be reached"
+    return "" if _is_healthy(record) else "unhealthy"
+
+
+def _answered(records: list[DnsRecordDict]) -> list[DnsRecordDict]:
+    """Return the records with which DNS answers. It prefers reachable hosts, and among them healthy containers."""
+
+    def rank(record: DnsRecordDict) -> tuple[bool, bool]:
+        return record["reachable"], _is_healthy(record)
+
+    best = {record["name"]: rank(record) for record in sorted(records, key=rank)}
+    return [record for record in records if rank(record) == best[record["name"]]]
 
 
 def _connect(options: Namespace) -> None:
