@@ -57,17 +57,18 @@ class Router(Part):
         self._note(envelope)
         self._pass_on(envelope, arrived_by="", mark=mark)
 
-    def send_cheaply(self, target: str, body: Body) -> None:
-        """Send a message that is repeated until it is answered, and is not urgent.
+    def send_cheaply(self, target: str, body: Body, relays: int = 1) -> None:
+        """Send a message whose loss a later one makes up for.
 
-        In a dense mesh it goes to so few neighbours that about one of them has a link to the target.
+        In a dense mesh it goes to so few neighbours that about `relays` of them have a link to the target. Unlike
+        `send`, it does not turn to all neighbours if the target stays silent.
         """
         neighbours = self._links.neighbours()
         if len(neighbours) <= FLOOD_MAX or target in self._via or self.members.is_linked(target):
             self.send(target, body)
             return
         envelope = Envelope(self.possession.ring_id, body, self.me, target, self.rng.bits64() >> 1, HOPS_MAX - 1)
-        for peer in islice(self.rng.drawn(neighbours), max(1, len(self.members) // len(neighbours))):
+        for peer in islice(self.rng.drawn(neighbours), max(1, relays * len(self.members) // len(neighbours))):
             if (link := self._links.link_to(peer)) is not None:
                 self.effects.emit(Send(link, envelope))
 

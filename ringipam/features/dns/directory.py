@@ -2,6 +2,10 @@
 
 It asks each member every few seconds for what is new, and the member pushes changes in between. A table is changed only
 from one version to the next, or replaced as a whole. The table of a silent member stays until the member is removed.
+
+A member often stays silent because it is overloaded. So each further question waits longer, and none goes through all
+neighbours of a dense mesh. Only a new link to the member brings a question at once: the last one may have been lost
+with the old link, or the member has restarted.
 """
 
 from __future__ import annotations
@@ -12,6 +16,7 @@ from functools import partial
 from itertools import product
 from typing import NamedTuple
 
+from ringipam.core.members.routing import LINKED_WANTED
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.plan.networks import CurrentNetworks
@@ -29,8 +34,13 @@ COMPLETE_MS = 6_000
 UNREACHED_MS = 2_000
 """For so long after a start, the names of members that are out of reach count as missing, too."""
 HURRY_MS = 100
-QUICK_TRIES = 8
-"""So many questions without an answer follow one another tick by tick. Then `status` names the member."""
+PAUSES_MS = (1_000, 2_000, 4_000, ASK_MS)
+"""The pause after the first question without an answer, after the second, and so on. The last pause repeats."""
+PAUSES_AMONG_MANY_MS = (4_000, 8_000, 10_000)
+REPEAT_RELAYS = 2
+"""A repeated question takes fewer relays, as the first question has most likely arrived."""
+SILENT_TRIES = 4
+"""After more questions without an answer, `status` names the member."""
 LASTING = ""
 """Stands for the host of users, machines and groups, whose leases every host knows."""
 
@@ -49,6 +59,10 @@ class _Table:
     """Those that have arrived of a whole table."""
     asked_ms: int = -ASK_MS
     unanswered: int = 0
+    link: int | None = None
+    """The last link over which the member was asked."""
+    first_ask_ms: int = 0
+    """Until then, the first question waits for a link."""
 
 
 class _Seen(NamedTuple):
@@ -85,7 +99,6 @@ class Directory(Part):
         """`shop` → `api.shop`, and the other names that end with it."""
         self._is_complete = False
         self._began_ms = 0
-        self._hurried: set[str] = set()
         self._hurrying = self.timers.new(self._hurry, HURRY_MS)
         self._register_puts = -1
         self._ticking = self.timers.new(self._tick, TICK_MS)
@@ -99,7 +112,7 @@ class Directory(Part):
         return {ServeNames: self._serve, ShowNames: self._show}
 
     def warnings(self) -> list[str]:
-        silent = (peer for peer, table in self._tables.items() if table.unanswered > QUICK_TRIES)
+        silent = (peer for peer, table in self._tables.items() if table.unanswered > SILENT_TRIES)
         hosts = ", ".join(sorted(map(name_of, filter(self.members.reachable, silent))))
         text = f"DNS lacks the names of {hosts}: upgrade to release 0.4 or later, on all hosts"
         return [text] if hosts else []
@@ -207,20 +220,41 @@ class Directory(Part):
             self._replace(peer, set())
             del self._tables[peer]
         for peer in filter(self.members.reachable, (self.me, *self.members.others())):
-            table = self._tables.setdefault(peer, _Table())
-            if 0 < table.unanswered <= QUICK_TRIES or self.effects.now >= table.asked_ms + ASK_MS - TICK_MS // 2:
+            table = self._table_of(peer)
+            self._ask_over_new_link(peer, table)
+            if self.effects.now >= self._due_ms(table) - TICK_MS // 2:
                 self._ask(peer, table)
         self._note_complete()
 
     def _hurry(self) -> None:
         """Questions wait for the names after a start, so each member is asked as soon as it has a link."""
-        for peer in self.members.in_reach():
-            if peer not in self._hurried and self._links.link_to(peer) is not None:
-                self._hurried.add(peer)
-                if not (table := self._tables.setdefault(peer, _Table())).nonce:
-                    table.unanswered = 0
-                    self._ask(peer, table)
+        for peer in filter(self._links.has_link, self.members.in_reach()):
+            self._ask_over_new_link(peer, self._table_of(peer))
         self._note_complete()
+
+    def _table_of(self, peer: str) -> _Table:
+        if peer not in self._tables:
+            self._tables[peer] = _Table(first_ask_ms=self.effects.now + self._wait_for_link_ms(peer))
+        return self._tables[peer]
+
+    def _wait_for_link_ms(self, peer: str) -> int:
+        """Among many hosts, a question by relays costs a dozen messages. Most new members soon have a link."""
+        if peer == self.me or not self.members.are_many:
+            return 0
+        return PAUSES_AMONG_MANY_MS[0] if self._links.dialler.is_about_to_link(peer) else TICK_MS
+
+    def _due_ms(self, table: _Table) -> int:
+        if not table.unanswered:
+            return max(table.first_ask_ms, table.asked_ms + ASK_MS)
+        pauses_ms = PAUSES_AMONG_MANY_MS if self.members.are_many else PAUSES_MS
+        return table.asked_ms + pauses_ms[min(table.unanswered, len(pauses_ms)) - 1]
+
+    def _ask_over_new_link(self, peer: str, table: _Table) -> None:
+        link = self._links.link_to(peer)
+        if link is not None and link != table.link:
+            table.link = link
+            table.unanswered = 0
+            self._ask(peer, table)
 
     def _note_complete(self) -> None:
         if not self._is_complete:
@@ -232,14 +266,16 @@ class Directory(Part):
                 self._hurrying.stop()
 
     def _ask(self, peer: str, table: _Table) -> None:
+        relays = LINKED_WANTED
         if table.unanswered:
             self._router.unanswered(peer)
+            relays = REPEAT_RELAYS
         table.asked_ms, table.unanswered = self.effects.now, table.unanswered + 1
         question = NamesWanted(table.nonce, table.version)
         if peer == self.me:
             self._publisher.wanted(peer, question)
         elif self._links.link_to(peer) is None or self._links.protocol(peer) >= PROTOCOL:
-            self.effects.send(peer, question)
+            self._router.send_cheaply(peer, question, relays)
 
     def _addresses_renamed(self) -> None:
         self._register_puts = -1

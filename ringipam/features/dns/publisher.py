@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 
 from ringipam.core.members.gossip import pages
+from ringipam.core.members.routing import LINKED_WANTED, Router
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.core.state import State
@@ -37,8 +38,9 @@ CHANGES_KEPT = 20
 
 
 class Publisher(Part):
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, router: Router) -> None:
         super().__init__(state)
+        self._router = router
         self.to_this_host: Callable[[NamesChanged | NamesPage], None] | None = None
         """Takes the place of a link, if this host serves DNS itself."""
         self._wanted_until_ms: dict[str, int] = {}
@@ -58,6 +60,7 @@ class Publisher(Part):
         self._held_until_ms = 0
         self._held: dict[str, NamesWanted] = {}
         """The questions that wait for the engines."""
+        self._holding = self.timers.new(self._answer_held)
         self._pushing = self.timers.new(self._push)
         self._expiring = self.timers.new(self._expire, WANTED_MS)
         self._given = state.address_names
@@ -87,6 +90,7 @@ class Publisher(Part):
     # ── other hosts ──────────────────────────────────────────────────────────────────────────────
 
     def wanted(self, asker: str, message: NamesWanted) -> None:
+        """Answer with the table as of the last push. A push for each question would be one to all hosts."""
         if asker not in self.members or self.members.gone(asker):
             return
         if not self._nonce:
@@ -94,10 +98,9 @@ class Publisher(Part):
         self._wanted_until_ms[asker] = self.effects.now + WANTED_MS
         if self.effects.now < self._held_until_ms:
             self._held[asker] = message
+            self._holding.at(self._held_until_ms)
             return
         self._held.pop(asker, None)
-        if self._stale:
-            self._push()
         missed = self._version - message.version
         if message.nonce != self._nonce or not 0 <= missed <= len(self._changes):
             records = [record for its in self._table.values() for record in sorted(its)]
@@ -110,9 +113,16 @@ class Publisher(Part):
         else:
             self._send(asker, NamesChanged(self._nonce, self._version, (), ()))
 
+    def _answer_held(self) -> None:
+        """Askers repeat slowly, so their questions are answered as soon as the wait for the engines ends."""
+        if self._held:
+            self._push()
+        for asker in list(self._held):
+            self.wanted(asker, self._held.pop(asker))
+
     def _send(self, peer: str, message: NamesChanged | NamesPage) -> None:
         if peer != self.me:
-            self.effects.send(peer, message)
+            self._router.send_cheaply(peer, message, LINKED_WANTED)
         elif self.to_this_host is not None:
             self.to_this_host(message)
 
@@ -164,7 +174,7 @@ class Publisher(Part):
             change = NamesChanged(self._nonce, self._version, tuple(added[part]), tuple(removed[part]))
             self._changes.append(change)
             for peer in self._wanted_until_ms:
-                if peer == self.me or self.members.reachable(peer):
+                if peer not in self._held and (peer == self.me or self.members.reachable(peer)):
                     self._send(peer, change)
 
     def _update(self) -> tuple[list[Record], list[Record]]:
@@ -219,8 +229,7 @@ class Publisher(Part):
         if self._nonce:
             self._stale |= {at: None for at in (*before, *verb.endpoints) if before.get(at) != verb.endpoints.get(at)}
             self._push_soon()
-            for asker, message in list(self._held.items()):
-                self.wanted(asker, message)
+            self._answer_held()
         self.effects.reply(request, None)
 
     def _change(self, request: int, verb: ChangeNames) -> None:

@@ -8,5 +8,5 @@ from ringipam.features.dns.publisher import Publisher
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    publisher = Publisher(peer.state)
+    publisher = Publisher(peer.state, peer.router)
     return [publisher, Directory(peer, publisher)]
