@@ -32,7 +32,7 @@ HOME = "usr/lib/ringipam"
 UNIT = ROOT / "ringipam/systemd/ringipam.service"
 SCRIPTS = Path(__file__).parent / "debian"
 
-COMMANDS = {"ringipam": "ringipam.cli", "ringipam-sim": "ringipam_sim.__main__"}
+COMMANDS = {"ringipam": "ringipam.__main__", "ringipam-sim": "ringipam_sim.__main__"}
 """Each with the module that has its `main`."""
 LAUNCHER = f"""\
 #!/{HOME}/bin/python -I

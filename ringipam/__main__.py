@@ -1,10 +1,24 @@
-"""Runs the command line for `python -m ringipam`."""
+"""The program `ringipam`, which `python -m ringipam` runs too."""
 
 from __future__ import annotations
 
+import gc
 import sys
 
-from ringipam.cli import main
+OBJECTS_PER_COLLECTION = 100_000
+"""A short command makes fewer objects, nearly all by imports. A long command still frees its garbage."""
+
+
+def main() -> int:
+    """Run the command line as a process of its own, without needless garbage collections."""
+    if sys.argv[1:2] != ["launch"]:  # the daemon needs short collections, as requests wait for them
+        gc.set_threshold(OBJECTS_PER_COLLECTION)
+    from ringipam import cli
+
+    status = cli.main()
+    gc.freeze()  # Python collects once more at its exit
+    return status
+
 
 if __name__ == "__main__":
     sys.exit(main())
