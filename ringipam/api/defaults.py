@@ -15,6 +15,8 @@ class Preferred(Struct, frozen=True):
     """False for a moment while this host may lack the plan, which can change both orders."""
     closed: tuple[Cidr, ...] = ()
     """The ranges that are draining or retired."""
+    all_ranges: tuple[Cidr, ...] = ()
+    """The ranges as in `status`: in the order of their addresses, and with the closed ones."""
 
 
 class ShowPreferred(Request[Preferred], frozen=True):

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import trio
 
+from ringipam.api.defaults import ShowPreferred
 from ringipam.api.leases import Leases
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import HealthReport, ShowConflicts, ShowRing, ShowStatus, StatusReport
@@ -19,7 +20,9 @@ from ringipam.errors import RingIpamError, StoreError
 
 def is_shown(verb: Verb) -> bool:
     """Return whether the database has the answer. It has no health of peers, and no leases of other hosts."""
-    return isinstance(verb, ShowStatus | ShowRing | ShowConflicts) or (isinstance(verb, Leases) and not verb.cluster)
+    if isinstance(verb, Leases):
+        return not verb.cluster
+    return isinstance(verb, ShowStatus | ShowPreferred | ShowRing | ShowConflicts)
 
 
 class ReadOnlyView:
@@ -48,7 +51,7 @@ class ReadOnlyView:
         Raises StoreError for requests that need the disk or other hosts.
         """
         await trio.lowlevel.checkpoint()
-        if not is_shown(verb) or not (self._readable or isinstance(verb, ShowStatus)):
+        if not is_shown(verb) or not (self._readable or isinstance(verb, ShowStatus | ShowPreferred)):
             raise StoreError(self.failure.message)
         effects = self._peer.step(Asked(0, verb), self._now)
         answer = next(effect.answer for effect in effects if isinstance(effect, Reply))

@@ -90,8 +90,7 @@ async def status_of(asker: Asker) -> Json:
 
 async def ranges(asker: Asker) -> tuple[Cidr, ...]:
     """Return the cluster's ranges; () on a host that does not know them yet."""
-    status = await status_of(asker)
-    return tuple(parse_cidr(shown["range"]) for shown in status["ranges"])
+    return (await preferred_now(asker)).all_ranges
 
 
 def subnets_in(status: Mapping[str, Any]) -> tuple[Cidr, ...]:
@@ -101,22 +100,28 @@ def subnets_in(status: Mapping[str, Any]) -> tuple[Cidr, ...]:
 
 async def default_subnets(asker: Asker) -> tuple[Cidr, ...]:
     """Return the default subnets of a node. Raises NotReadyError if it does not know them yet."""
-    return known_subnets(await status_of(asker))
+    return known_subnets(await preferred_now(asker))
 
 
-def known_subnets(status: Mapping[str, Any]) -> tuple[Cidr, ...]:
-    """Like `subnets_in`, but raises NotReadyError if there are none."""
-    if not status["subnet"]:
+def known_subnets(found: Preferred) -> tuple[Cidr, ...]:
+    """Return the default subnets. Raises NotReadyError if there are none."""
+    if not found.subnets:
         raise NotReadyError("this host has not joined a ring yet, and knows no ranges")
-    return subnets_in(status)
+    return found.subnets
+
+
+async def preferred_now(asker: Asker) -> Preferred:
+    """Return the default subnets and ranges as the host knows them now. That costs far less than the status."""
+    answer = await asker.ask(ShowPreferred())
+    assert isinstance(answer, Preferred)
+    return answer
 
 
 async def preferred(asker: Asker, timeout_ms: int) -> Preferred:
     """Return the default subnets and ranges, once this host has had time to learn the plan. Raises NotReadyError."""
     pause_s = 0.0
     while True:
-        answer = await asker.ask(ShowPreferred())
-        assert isinstance(answer, Preferred)
+        answer = await preferred_now(asker)
         if answer.is_settled:
             return answer
         await asker.ask(Prime(timeout_ms))

@@ -23,10 +23,12 @@ import ringipam
 from ringipam import Config, Node, open_node
 from ringipam.core.durable import Change, Stored
 from ringipam.errors import FencedError, NotReadyError
+from ringipam.model.address import parse_cidr
 from ringipam.node import node as node_module
 from ringipam.node.disk import Disk
 from ringipam.node.environment import Environment
 from ringipam.node.store.store import Store
+from ringipam.server.questions import default_subnets, ranges
 
 
 def alone(directory: Path, **more: Any) -> Config:
@@ -331,6 +333,7 @@ async def test_while_the_disk_fails_what_was_durable_can_still_be_looked_at(
         assert await node.ring() == ring
         assert (await node.status())["leases"] == 1
         assert (await node.status())["serving"] is False
+        assert await default_subnets(node) == await ranges(node) == (parse_cidr("10.32.0.0/12"),)
         for refused in (
             node.release("kept"),
             node.peers(),

@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 
 from ringipam.api.cluster import AddRange, Connect, Forget, Leave, Prime, Rejoin, RemovePeers, Resolve, ShowPlan
+from ringipam.api.defaults import Preferred, ShowPreferred
 from ringipam.api.leases import (
     AllLeased,
     Allocate,
@@ -35,6 +36,7 @@ from ringipam.server.surface import serve_api
 
 SINCE = datetime(2026, 11, 21, 9, tzinfo=UTC)
 RANGE = parse_subnet("10.32.0.0/12")
+RANGES = RANGE, parse_subnet("fd00:32::/64")
 
 
 class FakeNode:
@@ -91,6 +93,8 @@ class FakeNode:
                 return {"address": address_text(address), "history": [HISTORY_LINE]}
             case ShowStatus():
                 return self._status()
+            case ShowPreferred():
+                return Preferred((RANGE,), RANGES, True, all_ranges=RANGES)
             case ShowUsage() | ShowPlan() | ShowRing() | ShowPeers() | ShowConflicts():
                 return VIEWS[type(verb)]
             case Prime() | Connect() | Forget():

@@ -11,7 +11,7 @@ import trio.testing
 from asking import FakeNode
 from speaking import Speaker
 
-from ringipam.api.views import ShowStatus
+from ringipam.api.defaults import ShowPreferred
 from ringipam.server.connection import CONNECTIONS_MAX, IDLE_S, SEND_S, Endpoint, Server
 from ringipam.server.http import TEXT, Request, Response
 from ringipam.server.listener import tcp_listener, unix_listener
@@ -102,7 +102,7 @@ async def test_a_client_that_hangs_up_withdraws_its_request(http: Speaker, book:
     await stream.aclose()
     await trio.testing.wait_all_tasks_blocked()
 
-    assert book.withdrawn == [ShowStatus()], "it was looking for the default subnet"
+    assert book.withdrawn == [ShowPreferred()], "it was looking for the default subnet"
     assert not book.leases
 
 

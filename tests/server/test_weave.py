@@ -10,7 +10,9 @@ from asking import FakeNode
 from speaking import Speaker
 
 from ringipam.api.cluster import Prime, RemovePeers
+from ringipam.api.defaults import ShowPreferred
 from ringipam.api.leases import ClaimAddress, Leases
+from ringipam.api.views import ShowStatus
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.lease import OUTRUN, TICKET
 
@@ -22,6 +24,18 @@ async def test_an_allocation_is_200_and_plain_text_and_the_same_when_repeated(ht
     assert (first.status, first.text) == (200, "10.32.0.1/12")
     assert "Content-Type: text/plain" in first.head
     assert again.text == first.text
+
+
+@pytest.mark.parametrize(
+    ("method", "target"), [("POST", "/ip/c1"), ("GET", "/ip/c1"), ("GET", "/ipinfo/defaultsubnet")]
+)
+async def test_the_default_subnet_is_found_without_the_status(
+    http: Speaker, book: FakeNode, method: str, target: str
+) -> None:
+    assert (await http(method, target)).status == 200
+
+    assert book.asked.count(ShowPreferred()) == 1
+    assert ShowStatus() not in book.asked
 
 
 async def test_an_allocation_in_a_subnet_has_the_subnets_length(http: Speaker) -> None:

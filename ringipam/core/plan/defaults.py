@@ -43,9 +43,8 @@ class Defaults(Part):
         is_settled = has_plan or len(self.ranges.all) < 2 or self.effects.now >= self._settled_ms
         closed = self.pools.closed
         ranges = tuple(one for one in self.ranges.preferred if one not in closed)
-        self.effects.reply(
-            request, Preferred(self.subnets(), ranges or self.ranges.preferred, is_settled, tuple(closed))
-        )
+        answer = Preferred(self.subnets(), ranges or self.ranges.preferred, is_settled, tuple(closed), self.ranges.all)
+        self.effects.reply(request, answer)
 
     def subnets(self) -> tuple[Cidr, ...]:
         """The default subnets, without networks of devices and leased blocks if other subnets remain.

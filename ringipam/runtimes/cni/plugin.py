@@ -16,7 +16,6 @@ from ringipam.kernel.routes import may_change_routes
 from ringipam.kernel.shortage import SHORTAGES, refusal
 from ringipam.model.address import Cidr, address_text, to_address
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_ID, NETWORK, SET
-from ringipam.model.closed import closed_ranges
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni import results, routetable
 from ringipam.runtimes.cni.attachments import Attachments
@@ -51,7 +50,7 @@ from ringipam.runtimes.cni.status import check_node
 from ringipam.runtimes.cni.tombstones import Tombstones
 from ringipam.runtimes.parents import ON_A_PARENT, ROUTED_MODES, SearchOn, search_nowhere
 from ringipam.server.connection import caller_process
-from ringipam.server.questions import known_subnets, preferred, recovered_leases, status_of
+from ringipam.server.questions import known_subnets, preferred, preferred_now, recovered_leases
 
 DEFAULT_S = 10.0
 """How long the default subnets are cached. They change when a range is added. Their order is never cached."""
@@ -130,8 +129,9 @@ class Plugin:
     async def _sets(self, network: NetworkConfig, ipam: Ipam) -> list[RangeSet]:
         """Return the sets of ranges. Those that are unique by routes need no ring."""
         if not ipam.settle_ms and trio.current_time() >= self._default_until_s:
-            status = await status_of(self._leases.asker)
-            self._default, self._has_closed = known_subnets(status), bool(closed_ranges(status["ranges"]))
+            current = await preferred_now(self._leases.asker)
+            self._default = known_subnets(current)
+            self._has_closed = bool(current.closed)
             self._default_until_s = trio.current_time() + DEFAULT_S
         sets = read_sets(network, ipam, self._default)
         if (len(self._default) > 1 or self._has_closed) and uses_default(ipam, sets):
