@@ -1,11 +1,15 @@
 """Measures a fleet of real daemons that join one by one, lease addresses, rest, and lose two hosts.
 
-    python -m benchmarks.fleet [--hosts 40] [--leases 200] [--seconds 30] [--against COMMIT] [--json]
+    python -m benchmarks.fleet [--hosts 40] [--batch 1] [--dns] [--leases 200] [--seconds 30] [--against COMMIT]
+    python -m benchmarks.fleet --hosts 60 --at-once 20 [--batch 1] [--dns] [--against COMMIT]
 
 Needs root: each host is a network namespace with a daemon that keeps routes, and all are connected to one switch. Three
 hosts found the ring, and each further one is started when the one before it is ready. CPU time is taken from the
 kernel. With `--against`, the same happens afterwards with the daemons of that commit, as two fleets at once would slow
 each other down.
+
+With `--at-once`, the last hosts are started together, and only their join is measured. With `--dns`, all hosts serve
+DNS, and each lease has a name.
 """
 
 from __future__ import annotations
@@ -17,7 +21,7 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import chdir, contextmanager, suppress
 from dataclasses import asdict, dataclass, field, fields
 from functools import partial
@@ -47,6 +51,16 @@ SETTLE_S = 10.0
 """The time after each phase in which its last messages are sent. It counts as a part of the phase."""
 CALLS = 500
 """The allocations of the caller that goes from host to host."""
+PERIOD_S = 0.1
+"""The time between two allocations of the steady caller."""
+DNS = ("--dns", "--dns-upstream", "127.0.0.1:5353")
+"""Nothing asks for outside names, so the upstream server is a closed port of the host's own namespace."""
+CROWD_S = 90.0
+"""The time that hosts which join at once have to get ready."""
+NAMES_S = 40.0
+"""The time that their names then have to reach all hosts."""
+NAME = "host-"
+"""The prefix of the name that each host leases."""
 
 
 def figure(title: str) -> float:
@@ -64,17 +78,36 @@ class Measured:
     rest_percent: float = figure("CPU of a host at rest (% of a core)")
     memory_mb: float = figure("memory of a daemon, at most (MB)")
     wait_ms: float = figure("wait of a caller that goes from host to host, p95 (ms)")
+    steady_ms: float = figure("wait of a caller with ten allocations a second on one host, p95 (ms)")
     accused: float = figure("reports that a running host is unreachable")
     noticed_s: float = figure("all know that two hosts are lost after (s)")
     blocks: float = figure("blocks of a /16 that were leased at the end, of 1")
 
 
+@dataclass(slots=True)
+class Crowd:
+    """The join of many hosts at once. A time is None if it was not reached."""
+
+    ready_s: float | None = figure(f"all have a lease after (s), within {CROWD_S:.0f}")
+    names_s: float | None = figure(f"then all hosts know all names after (s), within {NAMES_S:.0f}; only with --dns")
+    cpu_s: float = figure("CPU of an earlier host for the joins (s)")
+    accused: float = figure("reports that a running host is unreachable")
+
+
+def time_until(conditions: Iterable[Callable[[], bool]], limit_s: float) -> float | None:
+    """Wait for one condition after the other. Returns how long that took, or None if it takes longer than the limit."""
+    begin = time.monotonic()
+    for condition in conditions:
+        while not condition():
+            if time.monotonic() > begin + limit_s:
+                return None
+            time.sleep(ASK_S)
+    return time.monotonic() - begin
+
+
 def wait(what: str, condition: Callable[[], bool]) -> None:
-    end = time.monotonic() + WAIT_S
-    while not condition():
-        if time.monotonic() > end:
-            raise SystemExit(f"not within {WAIT_S:.0f} s: {what}")
-        time.sleep(ASK_S)
+    if time_until([condition], WAIT_S) is None:
+        raise SystemExit(f"not within {WAIT_S:.0f} s: {what}")
 
 
 def is_ready(host: Host) -> bool:
@@ -95,30 +128,82 @@ def cpu_of(hosts: Sequence[Host]) -> Iterator[Callable[[], float]]:
     yield lambda: fmean(cpu_s(pid(host)) - then for host, then in zip(hosts, before, strict=True))
 
 
-def found(founders: Sequence[Host]) -> None:
+def found(founders: Sequence[Host], options: Sequence[str]) -> None:
     seeds = f"seed={','.join(host.name for host in founders)}"
     for host in founders:
-        host.launch(*OPTIONS, "--init", seeds, *(other.endpoint for other in founders if other is not host))
+        host.launch(*options, "--init", seeds, *(other.endpoint for other in founders if other is not host))
     founders[0].cli("prime")
     for host in founders:
         wait(f"{host.name} is ready", partial(is_ready, host))
+    founders[0].lab.ranges = ()
 
 
-def join(lab: Lab, measured: Measured) -> None:
-    founders, times = lab.hosts[:FOUNDERS], []
-    found(founders)
-    lab.ranges = ()
-    with cpu_of(founders) as spent:
-        for host in lab.hosts[FOUNDERS:]:
-            begin = time.monotonic()
-            host.launch(*OPTIONS, *(founder.endpoint for founder in founders), wait=False)
+def launch(hosts: Sequence[Host], options: Sequence[str]) -> None:
+    for host in hosts:
+        host.launch(*options, *(founder.endpoint for founder in host.lab.hosts[:FOUNDERS]), wait=False)
+
+
+def grow(newcomers: Sequence[Host], options: Sequence[str], batch: int) -> list[float]:
+    """Start a batch of hosts when the batch before it is ready. Returns the time until each host was ready."""
+    times = []
+    for first in range(0, len(newcomers), batch):
+        begin, hosts = time.monotonic(), newcomers[first : first + batch]
+        launch(hosts, options)
+        for host in hosts:
             wait(f"{host.name} is ready", partial(is_ready, host))
             times.append(time.monotonic() - begin)
             if host.number % 10 == 0:
                 say(f"{host.name} is ready after {times[-1]:.1f} s")
+    return times
+
+
+def join(hosts: Sequence[Host], options: Sequence[str], batch: int, measured: Measured) -> None:
+    found(hosts[:FOUNDERS], options)
+    with cpu_of(hosts[:FOUNDERS]) as spent:
+        times = grow(hosts[FOUNDERS:], options, batch)
         time.sleep(SETTLE_S)
         measured.join_cpu_s = spent()
     measured.ready_s, measured.ready_s_max = median(times), max(times)
+
+
+def has_leased_its_name(host: Host) -> bool:
+    request = json.dumps({"id": f"{NAME}{host.number}", "timeout_s": 5})
+    with suppress(OSError):
+        return host.answers() and host.http("POST", "/v1/leases", request)[0] in (200, 201)
+    return False
+
+
+def knows_all_names(host: Host) -> bool:
+    with suppress(OSError):
+        status, text = host.http("GET", f"/v1/dns?text={NAME}")
+        return status == 200 and len(json.loads(text)["records"]) == len(host.lab.hosts)
+    return False
+
+
+def accusations(hosts: Sequence[Host]) -> int:
+    return sum(host.log.count("cannot be reached") for host in hosts)
+
+
+def join_at_once(hosts: Sequence[Host], options: Sequence[str], batch: int, at_once: int) -> Crowd:
+    earlier, newcomers = hosts[:-at_once], hosts[-at_once:]
+    found(earlier[:FOUNDERS], options)
+    grow(earlier[FOUNDERS:], options, batch)
+    for host in earlier:
+        wait(f"{host.name} has a lease", partial(has_leased_its_name, host))
+    time.sleep(SETTLE_S)
+    say(f"{at_once} hosts join at once")
+    crowd = Crowd(names_s=None)
+    with cpu_of(earlier) as spent:
+        launch(newcomers, options)
+        crowd.ready_s = time_until((partial(has_leased_its_name, host) for host in newcomers), CROWD_S)
+        if crowd.ready_s is not None:
+            say(f"all have a lease after {crowd.ready_s:.1f} s")
+            if "--dns" in options:
+                crowd.names_s = time_until((partial(knows_all_names, host) for host in hosts), NAMES_S)
+            time.sleep(SETTLE_S)
+        crowd.cpu_s = spent()
+    crowd.accused = accusations(hosts)
+    return crowd
 
 
 def lease(hosts: Sequence[Host], leases: int, measured: Measured) -> None:
@@ -142,6 +227,19 @@ def rest(hosts: Sequence[Host], seconds: float, measured: Measured) -> None:
     measured.routes = max(len(text.splitlines()) for text in routes)
 
 
+def call_steadily(host: Host, seconds: float, measured: Measured) -> None:
+    say(f"{seconds:.0f} s of ten allocations a second")
+    host.allocate("steady", WAIT_S)  # the first allocation may have to ask for space
+    times = []
+    for number in range(max(1, round(seconds / PERIOD_S))):
+        begin = time.perf_counter()
+        host.allocate(f"steady-{number}", WAIT_S)
+        took_s = time.perf_counter() - begin
+        times.append(took_s * 1e3)
+        time.sleep(max(0.0, PERIOD_S - took_s))
+    measured.steady_ms = percentiles(times)["p95"]
+
+
 def call(hosts: Sequence[Host], measured: Measured) -> None:
     times = []
     for number in range(CALLS):
@@ -150,7 +248,7 @@ def call(hosts: Sequence[Host], measured: Measured) -> None:
         times.append((time.perf_counter() - begin) * 1e3)
     measured.wait_ms = percentiles(times)["p95"]
     measured.memory_mb = max(resident_bytes(pid(host)) for host in hosts) / 1e6
-    measured.accused = sum(host.log.count("cannot be reached") for host in hosts)
+    measured.accused = accusations(hosts)
     assert_no_address_twice(hosts)
 
 
@@ -168,53 +266,73 @@ def lose(hosts: Sequence[Host], measured: Measured) -> None:
     measured.blocks = int(hosts[-LOST - 1].http("POST", "/v1/leases", block)[0] == 201)
 
 
-def measure(commit: str | None, hosts: int, leases: int, seconds: float) -> Measured:
-    say(f"{hosts} hosts of {commit or 'the working tree'}")
-    measured = Measured()
+def measure(commit: str | None, wanted: argparse.Namespace) -> Measured | Crowd:
+    say(f"{wanted.hosts} hosts of {commit or 'the working tree'}")
+    options = OPTIONS + DNS if wanted.dns else OPTIONS
     with (
         source_of(commit) as source,
         chdir(source),  # daemons run the package in their working directory
         tempfile.TemporaryDirectory(prefix="ringipam-") as directory,
-        Lab(Path(directory), hosts, IPRANGE) as lab,
+        Lab(Path(directory), wanted.hosts, IPRANGE) as lab,
     ):
-        join(lab, measured)
-        lease(lab.hosts, leases, measured)
-        rest(lab.hosts, seconds, measured)
+        if wanted.at_once:
+            return join_at_once(lab.hosts, options, wanted.batch, wanted.at_once)
+        measured = Measured()
+        join(lab.hosts, options, wanted.batch, measured)
+        if wanted.leases:
+            lease(lab.hosts, wanted.leases, measured)
+        rest(lab.hosts, wanted.seconds, measured)
+        call_steadily(lab.hosts[wanted.hosts // 2], wanted.seconds, measured)
         call(lab.hosts, measured)
         lose(lab.hosts, measured)
-    return measured
+        return measured
 
 
-def table(columns: dict[str, Measured]) -> Iterator[str]:
+def cell(value: float | None) -> str:
+    if value is None:
+        return "none"
+    return str(value) if isinstance(value, int) else shown(value)
+
+
+def table(columns: Mapping[str, Measured | Crowd]) -> Iterator[str]:
     has_ratio = len(columns) == 2
-    yield f"| | {' | '.join([*columns, *['ratio'] * has_ratio])} |"
-    yield "|---" * (1 + len(columns) + has_ratio) + "|"
-    for one in fields(Measured):
-        values = [getattr(measured, one.name) for measured in columns.values()]
-        cells = [str(value) if isinstance(value, int) else shown(value) for value in values]
+    titles = [*columns, "ratio"] if has_ratio else [*columns]
+    yield f"| | {' | '.join(titles)} |"
+    yield "|---" * (1 + len(titles)) + "|"
+    for row in fields(next(iter(columns.values()))):
+        values = [getattr(measured, row.name) for measured in columns.values()]
+        cells = list(map(cell, values))
         if has_ratio:
-            cells.append(f"{values[0] / values[1]:.2f}" if values[1] else "")
-        yield f"| {one.metadata['title']} | {' | '.join(cells)} |"
+            cells.append(f"{values[0] / values[1]:.2f}" if values[0] is not None and values[1] else "")
+        yield f"| {row.metadata['title']} | {' | '.join(cells)} |"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=int, default=40, metavar="N", help="how many hosts there are in the end; 40")
     parser.add_argument("--leases", type=int, default=200, metavar="N", help="on each host; 200")
-    parser.add_argument("--seconds", type=float, default=30, metavar="S", help="how long the hosts rest; 30")
+    parser.add_argument("--seconds", type=float, default=30, metavar="S", help="of rest, and of steady calls; 30")
+    parser.add_argument("--batch", type=int, default=1, metavar="N", help="how many hosts are started together; 1")
+    parser.add_argument("--at-once", type=int, default=0, metavar="N", help="measure only how the last N join together")
+    parser.add_argument("--dns", action="store_true", help="all hosts serve DNS")
+    parser.add_argument("--commit", metavar="COMMIT", help="measure this commit instead of the working tree")
     parser.add_argument("--against", metavar="COMMIT", help="measure this commit too")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()
     if not FOUNDERS + LOST < options.hosts <= HOSTS_MAX or options.leases < 0 or not options.seconds > 0:
         parser.error(f"it takes {FOUNDERS + LOST + 1} to {HOSTS_MAX} hosts, and some time of rest")
+    if options.batch < 1 or not 0 <= options.at_once <= options.hosts - FOUNDERS:
+        parser.error(f"a batch has at least one host, and at most {options.hosts - FOUNDERS} hosts can join at once")
     if os.geteuid():
         parser.error("network namespaces need root")
-    commits = {"working tree": None} | ({options.against: options.against} if options.against else {})
+    commits = [options.commit, options.against] if options.against else [options.commit]
     with source_of(options.against):  # a wrong commit is refused before the first run
         pass
-    columns = {
-        title: measure(commit, options.hosts, options.leases, options.seconds) for title, commit in commits.items()
-    }
+    columns: dict[str, Measured | Crowd] = {}
+    for commit in commits:
+        if columns:  # the second fleet may fail
+            say("\n".join(table(columns)))
+        columns[commit or "working tree"] = measure(commit, options)
     if options.json:
         print(json.dumps({title: asdict(measured) for title, measured in columns.items()}, indent=1))
     else:

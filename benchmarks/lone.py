@@ -3,8 +3,9 @@
     python -m benchmarks.lone [--against COMMIT] [--requests N] [--json]
 
 It takes about 70 seconds. Between two requests a server sleeps and its caches go cold, so a request takes several times
-as long as in a loop. The contenders are the working tree, release 0.4, etcd's JSON gateway and host-local.
+as long as in a loop. The contenders are the working tree, release 0.5, etcd's JSON gateway and host-local.
 
+* "HTTP" is `POST /v1/leases`, and "Weave" is `POST /ip/ID`.
 * A request by HTTP counts from before `connect` until the answer is complete. A CNI ADD counts from exec to exit.
 * Each contender has its own server, and gets one request in every tenth of a second. The order within that time is
   shuffled, so other load on the machine hits all alike.
@@ -41,14 +42,15 @@ from benchmarks.rivals import etcd, hostlocal
 from benchmarks.worker import ROOT
 from ringipam import Client
 
-RELEASE_0_4 = "aa07e0e7"
+RELEASE_0_5 = "f61d3923"
 PERIOD_S = 0.1
 WARM_UP = 20
 """Requests that do not count. They load the code, and show a daemon how fast its disk is."""
 PROGRESS = 100
 """A line of progress is printed after this many requests."""
 APART = ("--routes", "off", "--watch", "none", "--docker-api", "none")
-RATIOS = (("new HTTP", "old HTTP"), ("new HTTP", "etcd"), ("new CNI", "old CNI"), ("new CNI", "host-local"))
+WAYS = ("HTTP", "Weave", "CNI")
+RATIOS = (*((f"new {way}", f"old {way}") for way in WAYS), ("new HTTP", "etcd"), ("new CNI", "host-local"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +81,10 @@ def by_http(connect: Callable[[], socket.socket], encode: lean.Encode, must_hold
     return took_ms
 
 
+def weave_request(step: Step) -> bytes:
+    return lean.bare("POST", f"/ip/{step.id}")
+
+
 def by_cni(plugin: cni.Plugin, container: str, *, release: bool = False) -> float:
     took_ms, _ = execute(plugin, "ADD", container)
     if release:
@@ -90,14 +96,17 @@ def start(stack: ExitStack, directory: Path, old: Path) -> tuple[dict[str, Conte
     """Start the servers. Returns the contenders, and the reasons for those that cannot take part."""
     found, skipped = {}, {}
     sources = {"new": ROOT, "old": old}
-    places = {(age, way): directory / f"{age}-{way.lower()}" for way in ("HTTP", "CNI") for age in sources}
+    places = {(age, way): directory / f"{age}-{way.lower()}" for way in WAYS for age in sources}
     daemons = {key: stack.enter_context(process(at, *APART, source=sources[key[0]])) for key, at in places.items()}
     for (age, way), place in places.items():
         with Client(place / "s") as client:
             wait_for(client)
             client.prime()
+        to_daemon = partial(lean.over_unix, str(place / "s"))
         if way == "HTTP":
-            allocate = partial(by_http, partial(lean.over_unix, str(place / "s")), lean.ringipam_request, b'"address"')
+            allocate = partial(by_http, to_daemon, lean.ringipam_request, b'"address"')
+        elif way == "Weave":
+            allocate = partial(by_http, to_daemon, weave_request, lean.HEAD_END + b"10.")
         else:
             allocate = partial(by_cni, cni.ringipam(place))
         found[f"{age} {way}"] = Contender(allocate, daemons[age, way].pid)
@@ -155,7 +164,7 @@ def ratios_of(figures: Mapping[str, Figures]) -> dict[str, Figures]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--against", default=RELEASE_0_4, metavar="COMMIT", help="the old code; release 0.4")
+    parser.add_argument("--against", default=RELEASE_0_5, metavar="COMMIT", help="the old code; release 0.5")
     parser.add_argument("--requests", type=int, default=600, metavar="N", help="for each contender; 600")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()

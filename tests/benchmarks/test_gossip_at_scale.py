@@ -39,7 +39,17 @@ def test_real_hosts_are_measured_as_a_fleet_in_which_each_has_one_share() -> Non
 
     assert measured["ranges"] <= 8
     assert (measured["accused"], measured["blocks"]) == (0, 1)
-    assert min(measured["ready_s"], measured["leases_cpu_s"], measured["noticed_s"]) > 0
+    assert min(measured["ready_s"], measured["leases_cpu_s"], measured["noticed_s"], measured["steady_ms"]) > 0
+
+
+@pytest.mark.slow
+@pytest.mark.root
+@pytest.mark.feature("dns")
+def test_real_hosts_that_join_at_once_are_measured_until_all_know_all_names() -> None:
+    measured = printed("benchmarks.fleet", "--hosts", "6", "--at-once", "3", "--dns")["working tree"]
+
+    assert measured["accused"] == 0
+    assert min(measured["ready_s"], measured["names_s"], measured["cpu_s"]) > 0
 
 
 @pytest.mark.slow
