@@ -159,9 +159,11 @@ class Replication(Part):
 
     def _end_farewell(self) -> None:
         """Let this host stop once its linked replica hosts have all leases. The caller limits the wait."""
+        if not self._farewell.items():
+            return
         if self.history.on_hold or not any(map(self._is_awaited, self._replica_hosts)):
             self._farewell.answer_all(None)
-        elif self._farewell.items():
+        else:
             self._checking.within(FAREWELL_MS)
 
     def _is_awaited(self, replica_host: str) -> bool:

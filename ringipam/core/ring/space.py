@@ -149,9 +149,10 @@ class Space:
 
     def count(self, lo: int, hi: int, at_most: int | None = None) -> int:
         """Count the free and the resting addresses in `[lo, hi)`, up to `at_most`."""
-        if not self._quarantine.size:
-            return self.free.count(lo, hi, at_most)
-        return total_size(chain(self.free.within(lo, hi), self._quarantine.within(lo, hi)), at_most)
+        free = self.free.count(lo, hi, at_most)
+        if free == at_most or not self._quarantine.size:
+            return free
+        return free + total_size(self._quarantine.within(lo, hi), None if at_most is None else at_most - free)
 
     def block_to_grant(self, lo: int, hi: int, want: int, urgent: bool) -> Range | None:
         """Return the block in `[lo, hi)` to grant to a peer that wants `want` addresses, or None.
