@@ -114,6 +114,7 @@ def main() -> None:
     longer = f"new, {LONGER} times as long"
     with source_of(options.against, ("ringipam", "sim")) as old:
         figures = play_in_turns({"old": old, "new": ROOT}, options.hosts, duration_s // 3, duration_s)
+    print(f"old: {figures['old']}\nnew: {figures['new']}\nnow {LONGER} times as long", file=sys.stderr)
     figures |= play_in_turns({longer: ROOT}, options.hosts, duration_s // 3, LONGER * duration_s)
     ratios = {
         "CPU time: new / old": figures["new"].cpu_s / figures["old"].cpu_s,
