@@ -31,7 +31,9 @@ class Events:
         follow: bool,
         interval: float,
         timeout: float,
+        now_s: Callable[[], float] = time.monotonic,
     ) -> None:
+        self._now_s = now_s
         self._perform, self._sleep = perform, sleep
         self._last = None if after is None else as_integer("after", after)
         """The number of the last event that was taken. None to skip those of the first answer."""
@@ -57,19 +59,19 @@ class Events:
         while not self._ready:
             if self._run and not self._follow:
                 raise StopAsyncIteration
-            await self._sleep(max(0.0, self._due_s - time.monotonic()))
+            await self._sleep(max(0.0, self._due_s - self._now_s()))
             if (found := await self._ask()) is not None:
                 self._take(found)
         return self._ready.popleft()
 
     async def _ask(self) -> EventsDict | None:
         """Return None while a daemon that has answered before may be restarting."""
-        asked_s = time.monotonic()
+        asked_s = self._now_s()
         try:
             found: EventsDict = await self._perform(ShowEvents, after=self._last if self._run else 0)
         except (DaemonUnreachableError, NotReadyError):
             self._away_s = asked_s if self._away_s is None else self._away_s
-            if not self._run or time.monotonic() - self._away_s >= self._timeout_s:
+            if not self._run or self._now_s() - self._away_s >= self._timeout_s:
                 raise
             return None
         finally:

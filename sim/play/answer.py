@@ -4,18 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from ringipam.core.ownership.fairshare import SHARE_MAX
 from ringipam.model.counts import count_text
-from sim.play.outcome import DELAYED_MS, Healing, Outcome
+from sim.play.outcome import DELAYED_MS, Alternative, Healing, Outcome, Reserve
 from sim.play.roster import NAMED_MAX
 from sim.play.site import AGREE_MS_MAX
 from sim.play.times import time_text
 
 HEADINGS = ("from", "to", "what happens", "side", "served", "delayed", "refused", "longest wait")
 TEXT_COLUMNS = 4
+HOUR_MS = 3_600_000
+DAY_MS = 24 * HOUR_MS
 
 
 def in_words(outcome: Outcome) -> str:
-    paragraphs = (setting(outcome), summary(outcome), _aligned([HEADINGS, *rows(outcome)]), *details(outcome))
+    table = _aligned([HEADINGS, *rows(outcome)])
+    sides = [explained(outcome, reserve) for reserve in outcome.reserves]
+    paragraphs = (setting(outcome), summary(outcome), table, *sides, *details(outcome))
     return "\n\n".join("\n".join(lines) for lines in paragraphs)
 
 
@@ -42,8 +47,11 @@ def summary(outcome: Outcome) -> list[str]:
         f" {outcome.refused} refused.",
         f"At most {count_text(outcome.most_containers, 'container')} ran at the same time.",
     ]
+    if outcome.partial:
+        lines.insert(0, f"PARTIAL ANSWER: interrupted after {time_text(outcome.played_ms)} of simulated time.")
+    met = "met so far" if outcome.partial else "met"
     for key, most in outcome.expect.items():
-        verdict = f"NOT MET, as there were {getattr(outcome, key)}" if key in outcome.unmet else "met"
+        verdict = f"NOT MET, as there were {getattr(outcome, key)}" if key in outcome.unmet else met
         lines.append(f"Expected {f'at most {most}' if most else 'no'} {key} starts: {verdict}.")
     return lines
 
@@ -58,13 +66,68 @@ def rows(outcome: Outcome) -> Iterator[tuple[str, ...]]:
             yield *(when if side is phase.sides[0] else ("", "", "")), side.name, *counts, wait
 
 
+def explained(outcome: Outcome, reserve: Reserve) -> list[str]:
+    """How long the addresses of a side lasted, and what would give it more."""
+    free = f"{reserve.free_at_start} free {'address' if reserve.free_at_start == 1 else 'addresses'}"
+    where = f" in the pool {reserve.pool}" if reserve.pool else ""
+    when = f"from {time_text(reserve.from_ms)} to {time_text(reserve.until_ms)}"
+    lines = [f"The side {reserve.side} was cut off {when}, and began with {free}{where}."]
+    if reserve.lasted_ms is not None:
+        lines.append(f"It ran dry after {time_text(reserve.lasted_ms)}, and lacked {reserve.lacked}.")
+        return lines + _advice(outcome, reserve)
+    if reserve.would_last_ms is not None:
+        lasts = _roughly(reserve.would_last_ms)
+        lines.append(f"{reserve.free_at_end} were left. At the rate at which they fell, they would last {lasts}.")
+    else:
+        lines.append(f"{reserve.free_at_end} were left, and the number of its containers did not grow.")
+    return lines
+
+
+def _roughly(ms: int) -> str:
+    if ms > 365 * DAY_MS:
+        return "more than a year"
+    if ms > 3 * DAY_MS:
+        return f"about {round(ms / DAY_MS)} days"
+    return f"about {time_text(round(ms / 60_000) * 60_000 if ms > HOUR_MS else ms)}"
+
+
+def _advice(outcome: Outcome, reserve: Reserve) -> list[str]:
+    tried = {alternative.change: alternative for alternative in reserve.alternatives}
+    lines = [_tried(reserve, alternative) for alternative in tried.values()]
+    if outcome.partial or outcome.violation or any(alternative.helps for alternative in tried.values()):
+        return lines
+    if "iprange" not in tried:
+        lines.append("No larger range is possible here.")
+    if "founders" not in tried:
+        lines.append("All hosts that the run begins with are founders already.")
+    return ["Neither a larger range nor all hosts as founders helps this side.", *lines]
+
+
+def _tried(reserve: Reserve, alternative: Alternative) -> str:
+    is_range = alternative.change == "iprange"
+    setting = f"a /{alternative.iprange.partition('/')[2]}" if is_range else "all hosts as founders"
+    result = f"with {setting}, this side begins with {alternative.free_at_start}"
+    change = "A larger range" if is_range else "Forming the ring together"
+    if alternative.helps:
+        missing = reserve.free_at_start + reserve.lacked - alternative.free_at_start
+        verdict = f"still {missing} too few" if missing > 0 else "enough"
+        return f"{change} helps: {result}, which is {verdict}."
+    why = ""
+    if is_range and reserve.pool:
+        why = " A pool keeps its size in a larger range."
+    elif is_range and reserve.free_at_start + reserve.running_at_start >= SHARE_MAX // 2:
+        why = f" The share of a host that joins has at most {SHARE_MAX} addresses."
+    return f"{change} does not help: {result}.{why}"
+
+
 def details(outcome: Outcome) -> list[list[str]]:
     """The paragraphs below the table."""
     refusals = [
         f"{count_text(one.count, 'start')} refused, first on {one.host} at {time_text(one.at_ms)}: {one.message}"
         for one in outcome.refusals
     ]
-    return [lines for lines in ([_dry(outcome), *refusals], list(map(_healing, outcome.healings))) if lines]
+    healings = [_healing(outcome, healing) for healing in outcome.healings]
+    return [lines for lines in ([_dry(outcome), *refusals], healings) if lines]
 
 
 def _dry(outcome: Outcome) -> str:
@@ -77,8 +140,8 @@ def _dry(outcome: Outcome) -> str:
     return f"{first} ran dry first, at {time_text(first_ms)}: it had no free address, and got none in time.{then}"
 
 
-def _healing(healing: Healing) -> str:
-    late = f"had not ended {time_text(AGREE_MS_MAX)} after the run"
+def _healing(outcome: Outcome, healing: Healing) -> str:
+    late = "had not ended" if outcome.partial else f"had not ended {time_text(AGREE_MS_MAX)} after the run"
     took = late if healing.took_ms is None else f"took {time_text(healing.took_ms)}"
     why = f" The last error was on {healing.waits_for}" if healing.waits_for else ""
     return f"Healing from the {healing.after} began at {time_text(healing.at_ms)} and {took}.{why}"

@@ -8,7 +8,7 @@ from itertools import accumulate
 
 from sim.play import answer
 from sim.play.deployment import CALM
-from sim.play.outcome import Outcome, Phase
+from sim.play.outcome import Outcome, Phase, Reserve
 from sim.play.times import time_text
 
 WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 900, 260, 70, 870, 24, 230
@@ -16,6 +16,7 @@ COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#b07d00", "#56b4e9", "#3
 DASHES = ("none", "8 4", "2 3")
 TICKS_MS = tuple(1_000 * seconds for seconds in (1, 5, 10, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400))
 LETTER_WIDTH = 7
+ALARMS = ("NOT MET", "VIOLATION", "PARTIAL")
 
 STYLE = """
 body { font: 16px/1.5 system-ui, sans-serif; color: #1a1a1a; background: #fff; max-width: 900px; margin: 2em auto;
@@ -30,18 +31,14 @@ tr > :nth-child(n+5) { text-align: right; font-variant-numeric: tabular-nums }
 
 
 def page(outcome: Outcome, title: str) -> str:
-    names = list(outcome.samples[0].free)
-    free = {name: [sample.free[name] for sample in outcome.samples] for name in names}
-    refused = {name: list(accumulate(sample.refused.get(name, 0) for sample in outcome.samples)) for name in names}
     events = [f"{time_text(phase.from_ms)}: {phase.what}" for phase in _eventful(outcome)]
     parts = [
         '<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">',
         f"<title>{escape(title)}</title><style>{STYLE}</style><main><h1>{escape(title)}</h1>",
         _tags("p", answer.setting(outcome)),
-        *(_tags("h2" if "NOT MET" in line or "VIOLATION" in line else "p", [line]) for line in answer.summary(outcome)),
+        *(_tags("h2" if any(word in line for word in ALARMS) else "p", [line]) for line in answer.summary(outcome)),
         f"<ol>{_tags('li', events)}</ol>",
-        *_chart(outcome, "Free addresses", free),
-        *_chart(outcome, "Refused starts so far", refused),
+        *(_by_side(outcome) if outcome.reserves else _by_group(outcome)),
         f"<h2>Starts</h2><table><tr>{_tags('th', answer.HEADINGS)}</tr>",
         *(f"<tr>{_tags('td', row)}</tr>" for row in answer.rows(outcome)),
         "</table>",
@@ -49,6 +46,31 @@ def page(outcome: Outcome, title: str) -> str:
         "</main></html>\n",
     ]
     return "\n".join(parts)
+
+
+def _by_group(outcome: Outcome) -> Iterator[str]:
+    names = list(outcome.samples[0].free)
+    free = {name: [sample.free[name] for sample in outcome.samples] for name in names}
+    refused = {name: list(accumulate(sample.refused.get(name, 0) for sample in outcome.samples)) for name in names}
+    for title, lines in ("Free addresses", free), ("Refused starts so far", refused):
+        yield f"<h2>{title}</h2>"
+        yield from _chart(outcome, title, lines)
+
+
+def _by_side(outcome: Outcome) -> Iterator[str]:
+    """Each side has a scale of its own, as a founder can own a hundred times as much as another side."""
+    sides: dict[tuple[frozenset[str], str], list[Reserve]] = {}
+    for reserve in outcome.reserves:
+        sides.setdefault((frozenset(reserve.hosts), reserve.pool), []).append(reserve)
+    for reserves in sides.values():
+        first = reserves[0]
+        title = f"Side {first.side}, pool {first.pool}" if first.pool else f"Side {first.side}"
+        yield _tags("h2", [title])
+        yield _tags("p", (" ".join(answer.explained(outcome, reserve)) for reserve in reserves))
+        lines = {"free addresses": first.free}
+        if first.refused[-1]:
+            lines["refused starts so far"] = first.refused
+        yield from _chart(outcome, title, lines)
 
 
 def _eventful(outcome: Outcome) -> list[Phase]:
@@ -71,7 +93,7 @@ def _chart(outcome: Outcome, title: str, lines: Mapping[str, Sequence[int]]) -> 
     def y(value: int) -> float:
         return round(BOTTOM - (BOTTOM - TOP) * value / top, 1)
 
-    yield f'<h2>{title}</h2><svg viewBox="0 0 {WIDTH} {HEIGHT}" role="img" aria-label="{title} over time">'
+    yield f'<svg viewBox="0 0 {WIDTH} {HEIGHT}" role="img" aria-label="{escape(title)} over time">'
     for number, phase in enumerate(_eventful(outcome), 1):
         left, width = x(phase.from_ms), round(x(phase.until_ms) - x(phase.from_ms), 1)
         yield f'<rect x="{left}" y="{TOP}" width="{width}" height="{BOTTOM - TOP}" fill="#eee" stroke="#fff">'

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import NoReturn
 
 from msgspec import json
 from tqdm import tqdm
@@ -14,7 +18,8 @@ from sim.play.chart import page
 from sim.play.player import play
 from sim.play.reading import load
 
-BAR = "playing {percentage:3.0f}% |{bar}| {remaining} left"
+BAR = "{desc} {percentage:3.0f}% |{bar}| {remaining} left"
+INTERRUPTED = 130
 
 
 def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -22,7 +27,8 @@ def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) ->
         "play",
         help="play your own deployment from a file",
         description="Play the deployment that a TOML file describes, and tell what became of its containers.",
-        epilog="Exit status: 0 all is well, 1 an address was held twice or `expect` does not hold, 2 a wrong file.",
+        epilog="Exit status: 0 all is well, 1 an address was held twice or `expect` does not hold, 2 a wrong file,"
+        " 130 Ctrl-C, which prints the answer so far.",
     )
     parser.add_argument("file", type=Path, metavar="FILE", help="hosts, their load, and events (docs/simulate.md)")
     parser.add_argument("--seed", type=int, default=1, help="another seed gives other timings (default: 1)")
@@ -35,15 +41,60 @@ def _play(options: argparse.Namespace) -> int:
     deployment = load(options.file)
     if options.html:
         _check_page(options.html, options.file)
-    with tqdm(total=deployment.duration_ms, bar_format=BAR, disable=None, leave=False, delay=0.5) as progress:
+    with _progress() as progress:
         try:
-            outcome = play(deployment, options.seed, progress.update)
+            outcome = play(deployment, options.seed, progress.show)
         except RingIpamError as error:
             raise RequestError(f"{options.file}: {error.message}") from None
     print(json.encode(outcome).decode() if options.json else in_words(outcome))
     if options.html:
         options.html.write_text(page(outcome, options.file.name), encoding="utf-8", errors="replace")
+    if outcome.partial:
+        return INTERRUPTED
     return 1 if outcome.violation or outcome.unmet else 0
+
+
+class _Progress:
+    """Shows a bar for each task. Delays Ctrl-C until the next call, when no host is in the middle of a step."""
+
+    def __init__(self) -> None:
+        self._bar: tqdm[NoReturn] | None = None
+        self._task = ""
+        self._done = 0
+        self._is_interrupted = False
+
+    def show(self, task: str, done: int, total: int) -> None:
+        if self._is_interrupted:
+            raise KeyboardInterrupt
+        if self._bar is None or task != self._task:
+            self.close()
+            self._bar = tqdm(desc=task, total=total, bar_format=BAR, disable=None, leave=False, delay=0.5, smoothing=0)
+            self._task = task
+            self._done = 0
+        self._bar.update(done - self._done)
+        self._done = done
+
+    def interrupt(self, number: int, frame: object) -> None:
+        if self._is_interrupted:  # the user does not want to wait
+            raise SystemExit(INTERRUPTED)
+        self._is_interrupted = True
+
+    def close(self) -> None:
+        if self._bar is not None:
+            self._bar.close()
+
+
+@contextmanager
+def _progress() -> Iterator[_Progress]:
+    progress = _Progress()
+    before = signal.getsignal(signal.SIGINT)
+    if before is not signal.SIG_IGN:  # as in a script's background job
+        signal.signal(signal.SIGINT, progress.interrupt)
+    try:
+        yield progress
+    finally:
+        signal.signal(signal.SIGINT, before)
+        progress.close()
 
 
 def _check_page(path: Path, source: Path) -> None:

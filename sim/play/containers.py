@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
-from typing import NamedTuple
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.errors import DaemonUnreachableError, NotFoundError, RingIpamError
@@ -18,10 +19,16 @@ from sim.world.host import Host
 RETRY_MS = 5_000
 
 
-class _Start(NamedTuple):
+@dataclass(slots=True)
+class _Start:
     at_ms: int
     found_none: bool
     """The host had no free address at that time."""
+    request: Request | None = None
+
+    @property
+    def lacks_address(self) -> bool:
+        return self.request is not None and not self.request.decided
 
 
 class Containers(Checker):
@@ -37,6 +44,8 @@ class Containers(Checker):
         self._running: dict[str, dict[str, None]] = {host: {} for host in hosts}
         self._ended: dict[str, dict[str, None]] = {host: {} for host in hosts}
         """Ids that may still have a lease."""
+        self._unserved: dict[str, set[str]] = {host: set() for host in hosts}
+        """Containers that were refused for lack of an address, and would still be running."""
         self._count = 0
         self.most = 0
         self.ran_dry_ms: dict[str, int] = {}
@@ -55,6 +64,18 @@ class Containers(Checker):
     def waiting(self) -> bool:
         return any(self._starting.values())
 
+    def running_on(self, hosts: Sequence[str]) -> int:
+        return sum(len(self._running[host]) for host in hosts)
+
+    def unserved_on(self, hosts: Sequence[str]) -> int:
+        """How many more containers would be running if there had been addresses for them."""
+        return sum(len(self._unserved[host]) for host in hosts)
+
+    def waiting_on(self, hosts: Sequence[str]) -> int:
+        """How many starts have no address yet."""
+        starts = (start for host in hosts for start in self._starting[host].values())
+        return sum(start.lacks_address for start in starts)
+
     def switch_on(self, host: str) -> None:
         self._on.add(host)
 
@@ -66,15 +87,15 @@ class Containers(Checker):
         self._ended[host] |= dict.fromkeys((*self._starting[host], *self._running[host]))
         self._starting[host].clear()
         self._running[host].clear()
+        self._unserved[host].clear()
 
     # ── starts and stops ─────────────────────────────────────────────────────────────────────────
 
     def _plan_start(self, host: str, number: int) -> None:
         """At 60 starts a minute, each second has one start, at a random moment."""
-        if rate := self._deployment.loads[host].starts_per_minute:
-            at_ms = (number + self._rngs[host].below(1_000) / 1_000) * 60_000 / rate
-            if at_ms < self._deployment.duration_ms:
-                self.world.loop.after(int(at_ms) - self._site.now_ms, self._start_planned, host, number)
+        at_ms = self._deployment.loads[host].time_of(number + self._rngs[host].below(1_000) / 1_000)
+        if at_ms is not None:
+            self.world.loop.after(at_ms - self._site.now_ms, self._start_planned, host, number)
 
     def _start_planned(self, host: str, number: int) -> None:
         self.start(host)
@@ -88,9 +109,8 @@ class Containers(Checker):
             return
         self._count += 1
         holder, pool = f"c{self._count}", self._deployment.loads[host].pool
-        found_none = host not in self.ran_dry_ms and self._site.is_dry(host, pool)
-        self._starting[host][holder] = _Start(self._site.now_ms, found_none)
-        self.world.ask(host, Allocate(holder, None, self._deployment.timeout_ms, pool=pool))
+        start = self._starting[host][holder] = _Start(self._site.now_ms, self._site.is_dry(host, pool))
+        start.request = self.world.ask(host, Allocate(holder, None, self._deployment.timeout_ms, pool=pool))
 
     def _stop(self, host: str, holder: str) -> None:
         if holder in self._running[host]:
@@ -113,7 +133,10 @@ class Containers(Checker):
                 self._ended[host].pop(holder, None)
             case Allocate(holder) if start := self._starting[host].pop(holder, None):
                 if isinstance(answer, RingIpamError):
+                    # Starts that have waited for something else can use up the addresses that this start saw.
+                    start.found_none |= self._site.is_dry(host, self._deployment.loads[host].pool)
                     self._refuse(host, start, answer)
+                    self._note_unserved(host, start, holder)
                 else:
                     assert isinstance(answer, Leased)
                     self._serve(host, start, holder)
@@ -148,6 +171,13 @@ class Containers(Checker):
         self.refused[host] += 1
         self.refusals.setdefault(error.code, Refusal(error.code, host, start.at_ms, error.message)).count += 1
         self._note_if_dry(host, start)
+
+    def _note_unserved(self, host: str, start: _Start, holder: str) -> None:
+        if start.found_none:
+            self._unserved[host].add(holder)
+            if lifetime_ms := self._deployment.loads[host].lifetime_ms:
+                left_ms = start.at_ms + lifetime_ms - self._site.now_ms
+                self.world.loop.after(left_ms, self._unserved[host].discard, holder)
 
     def _note_if_dry(self, host: str, start: _Start) -> None:
         if start.found_none:

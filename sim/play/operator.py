@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from typing import Protocol
 
 from ringipam.api.cluster import Leave, RemovePeers
 from ringipam.core.settings import name_of
 from ringipam.errors import RingIpamError
-from sim.play.containers import Containers
 from sim.play.deployment import Event, Kind
 from sim.play.outcome import Healing
 from sim.play.site import LOOK_MS, TIMEOUT_MS, Site, sides_of
@@ -23,8 +23,18 @@ from sim.world.network import CALM_DELAY_MS
 RETRY_MS = 2_000
 
 
+class Workload(Protocol):
+    """The containers on the machines."""
+
+    def start(self, host: str) -> None: ...
+    def switch_on(self, host: str) -> None: ...
+    def switch_off(self, host: str) -> None: ...
+
+
 class Operator:
-    def __init__(self, site: Site, containers: Containers, events: Sequence[Event], duration_ms: int) -> None:
+    """Carries out `events` at their times, and others at `begin`. An event that lasts beyond `duration_ms` stays."""
+
+    def __init__(self, site: Site, containers: Workload, events: Sequence[Event], duration_ms: float) -> None:
         self._site, self._world, self._containers = site, site.world, containers
         self._after, self._duration_ms = site.world.loop.after, duration_ms
         self.healings: list[Healing] = []
@@ -40,12 +50,18 @@ class Operator:
         self._last_error = ""
         for event in events:
             for turn, hosts in enumerate([(host,) for host in event.hosts] if event.every_ms else [event.hosts]):
-                self._after(event.at_ms + turn * event.every_ms, self._begin, event, hosts)
+                self._after(event.at_ms + turn * event.every_ms, self.begin, event, hosts)
         self._after(RETRY_MS, self._repeat_commands)
+
+    @property
+    def is_done(self) -> bool:
+        """Whether all events that have ended have healed, and the machines that have left are off."""
+        return not self.unhealed and not self._leaving
 
     # ── events ───────────────────────────────────────────────────────────────────────────────────
 
-    def _begin(self, event: Event, named: Sequence[str]) -> None:
+    def begin(self, event: Event, named: Sequence[str]) -> None:
+        """Let an event strike these hosts now. If it has a length, it ends by itself."""
         hosts = list(named) if event.kind is Kind.JOIN else self._present(named)
         if named and not hosts:
             return
@@ -64,10 +80,12 @@ class Operator:
             case Kind.CRASH | Kind.REBOOT | Kind.LOSE_DISK:
                 for host in hosts:
                     self._stop(host, event.kind)
+            case Kind.LOAD:
+                return  # the containers follow it by themselves
         if event.for_ms and self._site.now_ms + event.for_ms <= self._duration_ms:
-            self._after(event.for_ms, self._end, event, hosts)
+            self._after(event.for_ms, self.end, event, hosts)
 
-    def _end(self, event: Event, hosts: Sequence[str]) -> None:
+    def end(self, event: Event, hosts: Sequence[str]) -> None:
         if event.kind is Kind.SPLIT:
             names = list(self._site.roster.group_of)
             before = sides_of(names, self._site.splits)

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Literal
+
 from msgspec import Struct
 
 DELAYED_MS = 1_000
 """A start that waits longer for its address is delayed."""
+
+Change = Literal["iprange", "founders"]
 
 
 class Side(Struct):
@@ -25,6 +29,42 @@ class Phase(Struct):
     until_ms: int
     what: str
     sides: list[Side]
+
+
+class Alternative(Struct):
+    """What a side has when its split begins, if one key of the file is changed."""
+
+    change: Change
+    iprange: str
+    founders: int
+    free_at_start: int
+    helps: bool
+
+
+class Reserve(Struct):
+    """The free addresses of one side of a split in one pool, for as long as the same hosts are cut off together."""
+
+    side: str
+    hosts: list[str]
+    pool: str
+    """Empty for the addresses outside of pools."""
+    from_ms: int
+    until_ms: int
+    running_at_start: int = 0
+    free_at_start: int = 0
+    free_at_end: int = 0
+    lasted_ms: int | None = None
+    """From the beginning of the split until the side ran dry. None if it did not."""
+    would_last_ms: int | None = None
+    """The same at the rate at which containers took addresses. None if the side ran dry, or they took none."""
+    lacked: int = 0
+    """With so many more free addresses at the start, all containers would have got one."""
+    alternatives: list[Alternative] = []
+    """Tried only for a side that ran dry."""
+    free: list[int] = []
+    """At each sample of the whole run."""
+    refused: list[int] = []
+    """Until each sample of the whole run."""
 
 
 class Refusal(Struct):
@@ -63,6 +103,8 @@ class Outcome(Struct):
     """Several hosts have formed the ring, and none has joined before the run."""
     seed: int
     played_ms: int
+    partial: bool
+    """The user has interrupted the run, or the trials after it."""
     violation: str | None
     """It ends the run."""
     served: int
@@ -70,6 +112,7 @@ class Outcome(Struct):
     refused: int
     most_containers: int
     phases: list[Phase]
+    reserves: list[Reserve]
     ran_dry_ms: dict[str, int]
     """Host → its first start that found no free address there, and was delayed or refused. Earliest first."""
     refusals: list[Refusal]

@@ -1,66 +1,185 @@
-"""Plays a deployment from its beginning to its end."""
+"""Plays a deployment from its beginning to its end, and tries what would help a side that has run dry."""
 
 from __future__ import annotations
 
+import gc
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 
+from ringipam.errors import RingIpamError
 from sim.checkers import Violation
+from sim.play import alternatives
 from sim.play.containers import Containers
 from sim.play.deployment import Deployment
 from sim.play.operator import Operator
-from sim.play.outcome import Outcome, Phase, Sample, Side
+from sim.play.outcome import Outcome, Phase, Reserve, Sample, Side
+from sim.play.reserves import watch_sides
 from sim.play.site import AGREE_MS_MAX, LOOK_MS, Site
 
 SAMPLES = 240
+STEP_MS = 1_000
+
+Progress = Callable[[str, int, int], object]
+"""Gets a task, how much of it is done, and how much there is. It may raise KeyboardInterrupt to end the run."""
 
 
-def play(deployment: Deployment, seed: int, passed: Callable[[int], object] = lambda ms: None) -> Outcome:
-    """Equal arguments give equal outcomes. `passed` is called with each stretch of simulated time.
+def no_progress(task: str, done: int, total: int) -> None:
+    pass
+
+
+def play(deployment: Deployment, seed: int, progress: Progress = no_progress) -> Outcome:
+    """Equal arguments give equal outcomes. After a KeyboardInterrupt during the run, the outcome is partial.
 
     Raises RingIpamError if the hosts refuse the address plan.
     """
-    site = Site(deployment.roster, deployment.hosts, deployment.founders, deployment.iprange, deployment.plan, seed)
-    phases = _phases(deployment)
-    containers = Containers(site, deployment, phases)
-    operator = Operator(site, containers, deployment.events, deployment.duration_ms)
-    containers.begin()  # last, so that an event comes before a start of the same millisecond
-    samples, violation = [_sample(site, deployment, containers)], None
+    outcome = _Player(deployment, seed, progress).play()
+    dry = [reserve for reserve in outcome.reserves if reserve.lacked]
+    if not dry:
+        return outcome
+    for trial in alternatives.trials(deployment, dry):
+        if outcome.partial or outcome.violation:
+            break
+        try:
+            _try(trial, seed, outcome.reserves, progress)
+        except KeyboardInterrupt:
+            outcome.partial = True
+        except Violation as error:
+            outcome.violation = f"{_what(error)}, in the trial with {trial.title}"
+    return outcome
+
+
+def _try(trial: alternatives.Trial, seed: int, reserves: list[Reserve], progress: Progress) -> None:
+    """Play a changed deployment until the splits begin, and note what the sides that ran dry have then."""
+
+    def trying(task: str, done: int, total: int) -> None:
+        progress(f"trying {trial.title}: {task}", done, total)
+
+    gc.collect()  # or the last world would still take memory
+    until_ms = max(reserve.from_ms for reserve in reserves if reserve.lacked)
     try:
+        player = _Player(trial.deployment, seed, trying)
+        player.run_until(until_ms, until_ms)
+    except RingIpamError:
+        return  # the plan does not fit the range. The answer says that it was not tried
+    for reserve, watch in zip(reserves, player.watches, strict=True):
+        if reserve.lacked:
+            reserve.alternatives.append(trial.judge(reserve, watch.reserve.free_at_start))
+
+
+class _Player:
+    def __init__(self, deployment: Deployment, seed: int, progress: Progress) -> None:
+        self._deployment = deployment
+        self._seed = seed
+        self._progress = progress
+        self._site = site = Site(
+            deployment.roster,
+            deployment.hosts,
+            deployment.founders,
+            deployment.iprange,
+            deployment.plan,
+            seed,
+            joined=partial(progress, "forming the ring"),
+        )
+        self._phases = _phases(deployment)
+        self._containers = Containers(site, deployment, self._phases)
+        self.watches = watch_sides(site, deployment, self._containers)
+        self._operator = Operator(site, self._containers, deployment.events, deployment.duration_ms)
+        self._containers.begin()  # last, so that an event comes before a start of the same millisecond
+        self._samples: list[Sample] = []
+        self._refused_before: Counter[str] = Counter()
+
+    def play(self) -> Outcome:
+        try:
+            self._run()
+        except Violation as error:
+            return self._outcome(_what(error), is_partial=False)
+        except KeyboardInterrupt:
+            return self._outcome(None, is_partial=True)
+        return self._outcome(None, is_partial=False)
+
+    def _run(self) -> None:
+        duration_ms = self._deployment.duration_ms
+        self._sample()
         for number in range(1, SAMPLES + 1):
-            if step_ms := deployment.duration_ms * number // SAMPLES - site.now_ms:
-                site.world.run_for(step_ms)
-                samples.append(_sample(site, deployment, containers))
-                passed(step_ms)
+            if (at_ms := duration_ms * number // SAMPLES) > self._site.now_ms:
+                self.run_until(at_ms, duration_ms)
+                self._sample()
         # The last starts get their answers, and the last events their time to heal.
-        site.world.run_until(lambda: not containers.waiting, deployment.timeout_ms + AGREE_MS_MAX, LOOK_MS)
-        site.world.run_until(lambda: not operator.unhealed, AGREE_MS_MAX, LOOK_MS)
-    except Violation as error:
-        violation = error.text.partition(" ms: ")[2]
-    samples[-1].refused = dict(Counter(samples[-1].refused) + Counter(_sample(site, deployment, containers).refused))
-    played_ms = site.now_ms if violation else deployment.duration_ms
-    sides = [side for phase in phases for side in phase.sides]
-    counts = {key: sum(getattr(side, key) for side in sides) for key in ("served", "delayed", "refused")}
-    return Outcome(
-        iprange=deployment.iprange,
-        hosts=len(deployment.hosts),
-        founders=deployment.founders,
-        equal_shares=deployment.founders == len(deployment.hosts) > 1,
-        seed=seed,
-        played_ms=played_ms,
-        violation=violation,
-        served=counts["served"],
-        delayed=counts["delayed"],
-        refused=counts["refused"],
-        most_containers=containers.most,
-        phases=[phase for phase in phases if phase.from_ms <= played_ms],
-        ran_dry_ms=dict(sorted(containers.ran_dry_ms.items(), key=lambda one: one[1])),
-        refusals=list(containers.refusals.values()),
-        healings=operator.healings,
-        expect=dict(deployment.expect),
-        unmet=[key for key, most in deployment.expect.items() if counts[key] > most],
-        samples=samples,
-    )
+        self._run_while(lambda: self._containers.waiting, self._deployment.timeout_ms + AGREE_MS_MAX)
+        self._run_while(lambda: bool(self._operator.unhealed), AGREE_MS_MAX)
+
+    def run_until(self, end_ms: int, total_ms: int) -> None:
+        """Let time pass. The events at `end_ms` take place too."""
+        site = self._site
+        for at_ms in (*range(site.now_ms + STEP_MS, end_ms, STEP_MS), end_ms):
+            site.world.run_for(at_ms - site.now_ms)
+            site.world.forget_past()
+            self._progress("playing", min(at_ms, total_ms), total_ms)
+
+    def _run_while(self, condition: Callable[[], bool], limit_ms: int) -> None:
+        end_ms = self._site.now_ms + limit_ms
+        while self._site.now_ms < end_ms and condition():
+            self.run_until(self._site.now_ms + LOOK_MS, self._deployment.duration_ms)
+
+    def _sample(self) -> None:
+        """Count the free addresses, and the refusals since the last sample."""
+        sample = Sample(self._site.now_ms, {}, {})
+        for host, group in self._deployment.roster.group_of.items():
+            name = group or host
+            sample.free[name] = sample.free.get(name, 0) + self._site.free(host, self._deployment.loads[host].pool)
+        self._samples.append(sample)
+        self._add_refusals(sample)
+        for watch in self.watches:
+            watch.sample()
+
+    def _add_refusals(self, sample: Sample) -> None:
+        new = self._containers.refused - self._refused_before
+        self._refused_before += new
+        for host, group in self._deployment.roster.group_of.items():
+            if new[host]:
+                sample.refused[group or host] = sample.refused.get(group or host, 0) + new[host]
+
+    def _outcome(self, violation: str | None, *, is_partial: bool) -> Outcome:
+        deployment, containers = self._deployment, self._containers
+        played_ms = self._site.now_ms if violation else min(self._site.now_ms, deployment.duration_ms)
+        phases = [phase for phase in self._phases if phase.from_ms <= played_ms]
+        if is_partial:
+            phases[-1].until_ms = played_ms
+            if self._samples[-1].at_ms < played_ms:
+                self._sample()
+        self._add_refusals(self._samples[-1])
+        for watch in self.watches:
+            watch.end()
+            watch.count_refusals()
+        sides = [side for phase in phases for side in phase.sides]
+        counts = {key: sum(getattr(side, key) for side in sides) for key in ("served", "delayed", "refused")}
+        return Outcome(
+            iprange=deployment.iprange,
+            hosts=len(deployment.hosts),
+            founders=deployment.founders,
+            equal_shares=deployment.founders == len(deployment.hosts) > 1,
+            seed=self._seed,
+            played_ms=played_ms,
+            partial=is_partial,
+            violation=violation,
+            served=counts["served"],
+            delayed=counts["delayed"],
+            refused=counts["refused"],
+            most_containers=containers.most,
+            phases=phases,
+            reserves=[watch.reserve for watch in self.watches if watch.has_begun],
+            ran_dry_ms=dict(sorted(containers.ran_dry_ms.items(), key=lambda entry: entry[1])),
+            refusals=list(containers.refusals.values()),
+            healings=self._operator.healings,
+            expect=dict(deployment.expect),
+            unmet=[key for key, most in deployment.expect.items() if counts[key] > most],
+            samples=self._samples,
+        )
+
+
+def _what(violation: Violation) -> str:
+    return violation.text.partition(" ms: ")[2]
 
 
 def _phases(deployment: Deployment) -> list[Phase]:
@@ -70,15 +189,3 @@ def _phases(deployment: Deployment) -> list[Phase]:
         sides = [Side("all" if is_whole else deployment.roster.describe(hosts), hosts) for hosts in period.sides]
         phases.append(Phase(period.from_ms, period.until_ms, period.title, sides))
     return phases
-
-
-def _sample(site: Site, deployment: Deployment, containers: Containers) -> Sample:
-    """Count the free addresses, and take the refusals since the last sample."""
-    sample = Sample(site.now_ms, {}, {})
-    for host, group in deployment.roster.group_of.items():
-        name = group or host
-        free = site.free(host, deployment.loads[host].pool) if host in site.world.hosts else 0
-        sample.free[name] = sample.free.get(name, 0) + free
-        if refused := containers.refused.pop(host, 0):
-            sample.refused[name] = sample.refused.get(name, 0) + refused
-    return sample

@@ -14,7 +14,7 @@ from ringipam.model.address import parse_range
 from ringipam.model.config import check_timeout
 from ringipam.model.plan import Plan, read_plan
 from ringipam.model.text import probably_meant, typed
-from sim.play.deployment import Deployment, Event, Kind, Load
+from sim.play.deployment import Deployment, Event, Kind, Load, rates_of
 from sim.play.roster import Roster
 from sim.play.site import TIMEOUT_MS
 from sim.play.tables import Table
@@ -24,7 +24,6 @@ T = TypeVar("T")
 
 HOUR_MS = 3_600_000
 DURATION_MS_MAX = 24 * HOUR_MS
-HOST_HOURS_MAX = 120
 STARTS_MAX = 500_000
 BURST_MAX = 5_000
 EVENTS_MAX = 200
@@ -52,10 +51,11 @@ OPTIONS = {
     Kind.LOSE_DISK: ("for", "every"),
     Kind.JOIN: ("every",),
     Kind.LEAVE: ("every",),
-    Kind.REMOVE: (),
+    Kind.REMOVE: ("every",),
     Kind.BURST: ("on",),
     Kind.LOSS: ("for",),
     Kind.DELAY: ("for",),
+    Kind.LOAD: ("for", "on"),
 }
 """The keys that an event can have beside `at` and its kind."""
 
@@ -73,10 +73,13 @@ def load(path: Path) -> Deployment:
         raise top.error(["duration"], f"duration: at most {time_text(DURATION_MS_MAX)} can be simulated")
     plan = top.get("plan", lambda value: load_plan(path.parent / _text(value)), None)
     events = _events(top, roster, duration_ms)
-    rates = _by_host(top, "starts_per_minute", roster, partial(_number, most=STARTS_MAX), 0.0)
+    rates = _by_host(top, "starts_per_minute", roster, _rate, 0.0)
     lifetimes = _by_host(top, "lifetime", roster, _length, 0)
     pools = _by_host(top, "pool", roster, partial(_pool, plan), "")
-    loads = {host: Load(rates[host], lifetimes[host], pools[host]) for host in roster.group_of}
+    loads = {
+        host: Load(rates_of(host, rates[host], events, duration_ms), lifetimes[host], pools[host])
+        for host in roster.group_of
+    }
     timeout_ms = top.get("timeout", lambda value: round(check_timeout(_length(value) / 1_000) * 1_000), TIMEOUT_MS)
     expect = top.table("expect")
     expect.allow(("refused", "delayed"))
@@ -103,13 +106,9 @@ def check_founders(hosts: Sequence[str], value: object) -> int:
 
 
 def _check_size(top: Table, deployment: Deployment) -> None:
-    hours = len(deployment.loads) * deployment.duration_ms / HOUR_MS
-    if hours > HOST_HOURS_MAX:
-        advice = f"at most {HOST_HOURS_MAX} can be simulated"
-        raise top.error(["duration"], f"duration: the hosts run for {hours:.1f} hours together, and {advice}")
-    starts = sum(load.starts_per_minute for load in deployment.loads.values()) * deployment.duration_ms / 60_000
+    starts = sum(rate.starts for load in deployment.loads.values() for rate in load.rates)
     starts += sum(event.amount * len(event.hosts) for event in deployment.events if event.kind is Kind.BURST)
-    if starts > STARTS_MAX:
+    if round(starts) > STARTS_MAX:
         advice = f"at most {STARTS_MAX:,} can be simulated"
         raise top.error(["starts_per_minute"], f"the file has {starts:,.0f} starts, and {advice}")
 
@@ -118,7 +117,11 @@ def _by_host(top: Table, key: str, roster: Roster, parse: Callable[[object], T],
     """Read one value for all hosts, or a table with values for hosts and groups. A host's own value counts."""
     if not isinstance(top.values.get(key), dict):
         return dict.fromkeys(roster.group_of, top.get(key, parse, default))
-    table, found = top.table(key), dict.fromkeys(roster.group_of, default)
+    return dict.fromkeys(roster.group_of, default) | _of_named_hosts(top.table(key), roster, parse)
+
+
+def _of_named_hosts(table: Table, roster: Roster, parse: Callable[[object], T]) -> dict[str, T]:
+    found: dict[str, T] = {}
     named = {}
     for name in table.values:
         with table.at(name):
@@ -157,10 +160,13 @@ def _events(top: Table, roster: Roster, duration_ms: int) -> tuple[Event, ...]:
 
 def _timed(table: Table, duration_ms: int) -> Event:
     """Read the kind and the times of an event."""
-    if misplaced := [key for key in table.values if key in KEYS]:
-        raise table.error(misplaced[:1], f"`{misplaced[0]}` is no key of an event: move it above the first [[event]]")
-    table.allow(("at", "for", "every", "on", *Kind))
     kinds = [kind for kind in Kind if kind in table.values]
+    if misplaced := [key for key in table.values if key in KEYS and [key] != kinds]:
+        advice = "move it above the first [[event]]"
+        if misplaced[0] == Kind.LOAD:
+            raise table.error(misplaced[:1], f"`{Kind.LOAD}` needs an event of its own, or {advice}")
+        raise table.error(misplaced[:1], f"`{misplaced[0]}` is no key of an event: {advice}")
+    table.allow(("at", "for", "every", "on", *Kind))
     if len(kinds) != 1:
         raise table.error(kinds[1:2], f"an event has exactly one of {', '.join(Kind)}")
     [kind] = kinds
@@ -189,11 +195,25 @@ def _filled(table: Table, event: Event, roster: Roster, present: list[str]) -> E
             starts = table.need(event.kind, partial(_count, least=1, most=BURST_MAX), "")
             return replace(event, amount=starts, hosts=table.get("on", hosts, tuple(present)))
         case Kind.LOSS:
-            return replace(event, amount=table.need(event.kind, _per_mille, ""))
+            return replace(event, amount=table.need(event.kind, parse_loss, ""))
         case Kind.DELAY:
-            return replace(event, amount=table.need(event.kind, _delay, ""))
+            return replace(event, amount=table.need(event.kind, parse_delay, ""))
+        case Kind.LOAD:
+            rates = _rates(table, roster)
+            return replace(event, hosts=tuple(rates), rates=rates)
         case _:
             return replace(event, hosts=table.need(event.kind, hosts, ""))
+
+
+def _rates(table: Table, roster: Roster) -> dict[str, float]:
+    """Read the starts per minute of an event. They also count for hosts that join while it lasts."""
+    if not isinstance(table.values[Kind.LOAD], dict):
+        return dict.fromkeys(table.get("on", roster.find, list(roster.group_of)), table.need(Kind.LOAD, _rate, ""))
+    if "on" in table.values:
+        raise table.error(["on"], f"`on` does not go with a table in `{Kind.LOAD}`, which names the hosts")
+    if not table.values[Kind.LOAD]:
+        raise table.error([Kind.LOAD], f"{Kind.LOAD}: name a host or a group: {{ rack1 = 20 }}")
+    return _of_named_hosts(table.table(Kind.LOAD), roster, _rate)
 
 
 # ── values ────────────────────────────────────────────────────────────────────────────────────────
@@ -211,15 +231,16 @@ def _length(value: object) -> int:
     return ms
 
 
-def _delay(value: object) -> int:
+def parse_delay(value: object) -> int:
+    """Return the milliseconds of a delay, or raise RequestError."""
     if (ms := _length(value)) > DELAY_MS_MAX:
         raise RequestError(f"a delay is at most {time_text(DELAY_MS_MAX)}")
     return ms
 
 
-def _number(value: object, most: int) -> float:
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= most:
-        raise RequestError(f"write a number from 0 to {most}, not {value!r:.40}")
+def _rate(value: object) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= STARTS_MAX:
+        raise RequestError(f"write a number from 0 to {STARTS_MAX}, not {value!r:.40}")
     return value
 
 
@@ -229,7 +250,8 @@ def _count(value: object, least: int, most: int) -> int:
     return value
 
 
-def _per_mille(value: object) -> int:
+def parse_loss(value: object) -> int:
+    """Return a share such as `10%` per mille, or raise RequestError."""
     number, sign, rest = typed(str(value)).partition("%")
     try:
         if sign and not rest and 0.1 <= float(number) <= 100:

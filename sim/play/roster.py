@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ringipam.errors import RequestError
-from ringipam.model.names import check_name, host_named, names_text
+from ringipam.model.names import check_name, host_named
 from ringipam.model.text import probably_meant, typed
 
 HOSTS_MAX = 100
@@ -71,11 +72,13 @@ class Roster:
         return sides
 
     def describe(self, hosts: Iterable[str]) -> str:
-        """Name the first of these hosts, and whole groups by their names."""
+        """Name the first of these hosts, and whole groups by their names. Count the other hosts."""
         chosen = dict.fromkeys(hosts)
         if len(chosen) == len(self.group_of) > 1:
             return "all hosts"
         partial = {group for host, group in self.group_of.items() if host not in chosen or not group}
-        return names_text(
-            [host if self.group_of[host] in partial else self.group_of[host] for host in chosen], NAMED_MAX
-        )
+        sizes = Counter(host if self.group_of[host] in partial else self.group_of[host] for host in chosen)
+        names = list(sizes)
+        named = ", ".join(names[:NAMED_MAX])
+        others = sum(sizes[name] for name in names[NAMED_MAX:])
+        return f"{named} and {others} more" if others else named

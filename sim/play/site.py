@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from functools import partial
 from itertools import permutations, product
 from typing import Any
 
@@ -13,11 +12,13 @@ from ringipam.api.request import Verb
 from ringipam.core.events import Effect, Event
 from ringipam.core.peer import Peer
 from ringipam.errors import DaemonUnreachableError, NotReadyError, RequestError, RingIpamError
+from ringipam.model.address import Range
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, Init, Mode
-from ringipam.model.networks import TAG, Networks
+from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.ownership.possession import NoAddressPossessedTwice
+from sim.play.logs import Logs
 from sim.play.roster import Roster
 from sim.world.cluster import World
 from sim.world.trace import Trace
@@ -43,16 +44,24 @@ class _NoTrace(Trace):
 class Site:
     """Its hosts are in their ring and know the plan. Whatever lets time pass can raise Violation.
 
-    The first `founding` hosts form the ring together. The other hosts join it one after another.
+    The first `founding` hosts form the ring together. The other hosts join it one after another, and `joined`
+    gets how many have done so, and how many will.
     """
 
     def __init__(
-        self, roster: Roster, hosts: Sequence[str], founding: int, iprange: str, plan: Plan | None, seed: int
+        self,
+        roster: Roster,
+        hosts: Sequence[str],
+        founding: int,
+        iprange: str,
+        plan: Plan | None,
+        seed: int,
+        *,
+        joined: Callable[[int, int], object] = lambda done, total: None,
+        keeps_logs: bool = False,
     ) -> None:
         self.roster = roster
         founders, self._joiners = hosts[:founding], hosts[founding:]
-        has_networks = plan is not None and Networks.in_documents(plan.table_documents())
-        self._tags = (TAG,) if has_networks else ()
         self.world = world = World(
             seed,
             founders,
@@ -67,15 +76,20 @@ class Site:
         world.strict = True  # no duplicate is excused
         world.watch(NoAddressLeasedTwice(world))
         world.watch(NoAddressPossessedTwice(world))
+        self.logs = Logs(world)
+        if keeps_logs:
+            world.watch(self.logs)
         self.splits: list[Sides] = []
         for name in founders:
             self._launch(name)
         self.perform(founders[0], Prime(TIMEOUT_MS))
         self.settle()
-        for name in self._joiners:
+        for number, name in enumerate(self._joiners, 1):
             self.join(name)
-            world.run_until(partial(self._owns_addresses, name), SHARE_MS_MAX, LOOK_MS)
+            self.await_share(name)
             self.settle()
+            world.forget_past()
+            joined(number, len(self._joiners))
         if plan is not None:
             try:
                 self.perform(founders[0], Apply(plan))
@@ -94,8 +108,9 @@ class Site:
         self.world.add_host(name, "observer", [host.name for host in self.world.members()])
         self._launch(name)
 
-    def _owns_addresses(self, name: str) -> bool:
-        return self.free(name, "") > 0
+    def await_share(self, name: str) -> None:
+        """Let time pass until a new host has its first addresses."""
+        self.world.run_until(lambda: self.free(name, "") > 0, SHARE_MS_MAX, LOOK_MS)
 
     def lose_disk(self, name: str) -> None:
         """Empty the disk of a host that is down. Where hosts have joined, a founder comes back as they did."""
@@ -108,7 +123,7 @@ class Site:
 
     def _launch(self, name: str) -> None:
         host = self.world.hosts[name]
-        tags = tuple(filter(None, (self.roster.group_of[name], name, *self._tags)))
+        tags = tuple(filter(None, (self.roster.group_of[name], name, TAG)))  # every host can keep networks apart
         host.settings = replace(host.settings, tags=tags, always_waits=True)
         host.start()
 
@@ -120,7 +135,7 @@ class Site:
             raise DaemonUnreachableError(f"the daemon of {host} does not answer")
         if isinstance(request.answer, RingIpamError):
             raise request.answer
-        return request.answer
+        return request.typed_answer
 
     def scrap(self, name: str) -> None:
         """Switch a machine off for good, so that its peer may be removed."""
@@ -160,14 +175,25 @@ class Site:
 
     def free(self, name: str, pool: str) -> int:
         """How many addresses a host can issue without asking another host. Resting addresses count."""
-        peer = self.world.hosts[name].peer
-        if not isinstance(peer, Peer):
-            return 0
+        return self.free_among([name], pool, [name])
+
+    def free_among(self, hosts: Sequence[str], pool: str, users: Sequence[str]) -> int:
+        """How many free addresses of a pool the running hosts have for `users`. They need not be users themselves."""
+        spans = next(filter(None, (self._issuable(user, pool) for user in self._running(users))), [])
+        return sum(peer.space.count(*span) for peer in self._running(hosts) for span in spans)
+
+    def _issuable(self, peer: Peer, pool: str) -> list[Range]:
         pools = peer.shared.pools
         if pool and pool not in pools.all:
-            return 0
+            return []
         subnet = pools.all[pool].subnet if pool else self.world.address_range
-        return sum(peer.space.count(*span) for span in pools.available(subnet.range, subnet.issuable))
+        return pools.available(subnet.range, subnet.issuable)
+
+    def _running(self, names: Sequence[str]) -> Iterator[Peer]:
+        for name in names:
+            host = self.world.hosts.get(name)
+            if host is not None and isinstance(host.peer, Peer):
+                yield host.peer
 
 
 def sides_of(hosts: Sequence[str], splits: Sequence[Sides]) -> list[list[str]]:

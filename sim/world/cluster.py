@@ -62,6 +62,8 @@ class Request:
     life: int
     answer: Answer = None
     answered_ms: int | None = None
+    typed_answer: Answer = None
+    """As the core gave it. `answer` has dictionaries in place of reports."""
     waited: bool = False
     """The host could not decide in the step in which it was asked."""
     decided: bool = False
@@ -361,6 +363,7 @@ class World:
         if not request.open:
             return
         request.answer = as_json(answer)  # as a client sees it
+        request.typed_answer = answer
         request.answered_ms = self.loop.now
         self._open[request.host].pop(number, None)
         for hook in self._hooks["answered"]:

@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
+import re
+import signal
 import subprocess
 import sys
 from pathlib import Path
+from types import FunctionType, ModuleType
 from typing import Any
 
 import pytest
 
+from ringipam.core.wire.leases import PastLease
+from ringipam.model.lease import Lease
 from sim.__main__ import main
 from sim.mutants import applied
 from sim.play.answer import in_words
 from sim.play.chart import page
+from sim.play.containers import Containers
 from sim.play.outcome import Outcome
 from sim.play.player import play
 from sim.play.reading import load
+from sim.play.times import parse_ms
+from sim.world.cluster import Request, World
 
 SMALL = """\
 iprange = "10.32.0.0/26"
@@ -159,6 +168,88 @@ def test_only_the_seed_changes_the_answer(capsys: pytest.CaptureFixture[str]) ->
         return json.loads(capsys.readouterr().out) | {"seed": None}
 
     assert answer("1") == answer("1") != answer("2")
+
+
+def test_an_event_sets_the_load_of_some_hosts_for_a_time() -> None:
+    outcome = played('at = "10s", starts_per_minute = 120, on = "b", for = "20s"')
+
+    assert counts(outcome) == [
+        ("calm", "all", 15, 0),
+        ("120 starts a minute on b", "all", 60, 0),
+        ("calm", "all", 15, 0),
+    ]
+    assert outcome.healings == []
+
+
+def test_of_two_loads_the_later_one_counts_while_it_lasts() -> None:
+    none = 'at = "10s", starts_per_minute = 0'
+    outcome = played(none, 'at = "20s", starts_per_minute = { a = 60, a-2 = 120 }, for = "10s"')
+
+    assert [served for _, _, served, _ in counts(outcome)] == [15, 0, 30, 0]
+
+
+def test_a_load_counts_for_a_host_that_joins_its_group_later() -> None:
+    text = SMALL.replace("starts_per_minute = 30\n", "")
+    outcome = played('at = "0s", starts_per_minute = 60, on = "b"', 'at = "20s", join = { b = 1 }', text=text)
+
+    assert outcome.served + outcome.delayed == 40 + 20
+
+
+def test_machines_die_one_after_another() -> None:
+    outcome = played('at = "10s", remove = "a", every = "10s"')
+
+    assert counts(outcome) == [("calm", "all", 15, 0), ("removal of a in turn", "all", 10, 0), ("calm", "all", 10, 0)]
+    assert healed(outcome) == [("removal of a-1", 10_000), ("removal of a-2", 20_000)]
+
+
+def test_ctrl_c_prints_the_answer_so_far(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    start = Containers.start
+
+    def start_and_interrupt(containers: Containers, host: str) -> None:
+        start(containers, host)
+        if containers.world.elapsed_ms > 20_000 and not interrupted:
+            interrupted.append(host)
+            signal.raise_signal(signal.SIGINT)
+
+    interrupted: list[str] = []
+    monkeypatch.setattr(Containers, "start", start_and_interrupt)
+    file = saved(f"{SMALL}expect = {{ refused = 0 }}\n", 'at = "5s", split = ["b"]', 'at = "35s", burst = 1')
+
+    assert main(["play", file, "--html", "page.html"]) == 130
+
+    said = capsys.readouterr().out
+    until = re.search(r"PARTIAL ANSWER: interrupted after (\S+) ", said)[1]
+    assert 10_000 < parse_ms(until) < 25_000
+    assert f"The side b was cut off from 5s to {until}," in said
+    assert "met so far" in said
+    assert "burst" not in said
+    assert "PARTIAL ANSWER" in Path("page.html").read_text()
+    assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+
+def test_a_run_keeps_nothing_of_the_containers_that_have_ended() -> None:
+    kinds = (Request, Lease, PastLease)
+    alive = {}
+
+    def count(task: str, done_ms: int, total_ms: int) -> None:
+        if done_ms in (60_000, 240_000):
+            [world] = [found for found in gc.get_objects() if isinstance(found, World) and found not in others]
+            alive[done_ms] = sum(isinstance(found, kinds) for found in reached_from(world))
+
+    others = [found for found in gc.get_objects() if isinstance(found, World)]
+    play(load(Path(saved(SMALL.replace('"40s"', '"4m"')))), 1, count)
+
+    assert 0 < alive[240_000] < 1.3 * alive[60_000]
+
+
+def reached_from(root: object) -> list[object]:
+    found, waiting = {}, [root]
+    while waiting:
+        item = waiting.pop()
+        if id(item) not in found and not isinstance(item, type | ModuleType | FunctionType):
+            found[id(item)] = item
+            waiting += gc.get_referents(item)
+    return list(found.values())
 
 
 def test_the_page_has_two_lines_for_each_group_and_keeps_text_as_text() -> None:

@@ -64,7 +64,11 @@ SPLIT = 'split = [["rack1"], ["rack2"]]\nfor = "15m"'
         ("= 60", "= { rack3 = 1 }", 3, "no host or group 'rack3'"),
         ("= 60", "= 4000", 3, "600,000 starts"),
         ('"30m"', '"25h"', 4, "at most 24h"),
-        ('2 }\nstarts_per_minute = 60\nduration = "30m"', '9 }\nduration = "11h"', 3, "132.0 hours together"),
+        (SPLIT, "starts_per_minute = 5000", 3, "626,500 starts"),
+        (SPLIT, "starts_per_minute = -1", 12, "a number from 0"),
+        (SPLIT, "starts_per_minute = {}", 12, "name a host or a group"),
+        (SPLIT, 'starts_per_minute = { rack1 = 1 }\non = "rack2"', 13, "`on` does not go with a table"),
+        ('for = "15m"', "starts_per_minute = 3", 13, "or move it above the first [[event]]"),
         ("= 60", "= 60\nexpect = { refuse = 0 }", 4, "did you mean `refused`?"),
         ("= 60", '= 60\npool = "pods"', 4, "name an address plan"),
         ("= 60", '= 60\nplan = "none.toml"', 4, "No such file"),
@@ -99,6 +103,13 @@ def test_what_is_no_deployment_is_refused(content: bytes, said: str, tmp_path: P
 
     with pytest.raises(RequestError, match=f"my.toml: .*{said}"):
         load(tmp_path / "my.toml")
+
+
+def test_a_hundred_hosts_for_eight_hours_are_taken(tmp_path: Path) -> None:
+    path = tmp_path / "my.toml"
+    path.write_text('iprange = "10.32.0.0/16"\nhosts = 100\nstarts_per_minute = 10\nduration = "8h"\n')
+
+    assert len(load(path).hosts) == 100
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

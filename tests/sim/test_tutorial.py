@@ -8,6 +8,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from sim.play.answer import in_words
 from sim.play.outcome import Outcome
 from sim.play.player import play
@@ -58,6 +60,17 @@ def test_the_range_is_large_enough_and_half_of_it_is_not(tmp_path: Path) -> None
 
     assert (played(sample).unmet, played(half).unmet) == ([], ["refused"])
     assert played(half).phases[0].sides[0].refused == 0
+
+
+def test_a_zone_runs_dry_during_its_rush_as_the_page_says() -> None:
+    outcome = played(SAMPLES / "zone-outage.toml")
+
+    others, zone = outcome.reserves
+    assert (others.side, others.lacked, zone.side) == ("a, b", 0, "c")
+    assert zone.lasted_ms is not None
+    assert 40 < zone.lasted_ms / 60_000 < 80
+    assert zone.free_at_start + zone.lacked == pytest.approx(3 * (60 + 2 * 40) - 30, abs=10)
+    assert [tried.helps for tried in zone.alternatives] == [True, True]
 
 
 def test_a_rolling_reboot_disturbs_no_other_host() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import doctest
 import re
+from collections.abc import Callable
 from datetime import timedelta
 from ipaddress import ip_network
 from pathlib import Path
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from ringipam import Client
-from ringipam.errors import DaemonUnreachableError, InUseError, NoSpaceError, RequestError
+from ringipam.errors import DaemonUnreachableError, InUseError, NoSpaceError, NotReadyError, RequestError
 from ringipam_sim import Cluster, Violation
 from sim.mutants import applied
 from sim.play import testing
@@ -141,3 +142,160 @@ def test_a_host_that_has_crashed_can_be_removed() -> None:
     dead.crash()
 
     assert one.remove_peers("host3", off=True)["taken"] > 0
+
+
+def free_in(cluster: Cluster) -> int:
+    return sum(host.status()["free"] for host in cluster)
+
+
+def test_hosts_join_and_have_addresses_of_their_own() -> None:
+    cluster = Cluster({"rack": 2})
+
+    joined = cluster.join({"rack": 1, "edge": 1})
+
+    assert [host.name for host in joined] == ["rack-3", "edge-1"]
+    assert cluster.hosts[2:] == joined
+    assert all(host.status()["free"] > 0 for host in joined)
+    assert free_in(cluster) == 254
+
+
+def test_a_host_that_joins_during_a_split_is_on_the_side_of_its_group() -> None:
+    cluster = Cluster({"a": 1, "b": 2})
+    lease = cluster["a-1"].allocate("web")
+    cluster.split("b")
+    cluster.advance("1m")
+
+    [new] = cluster.join({"b": 1})
+
+    assert new.allocate("db").host == "b-3"
+    assert lease not in new.leases(cluster=True)
+    cluster.heal()
+    assert lease in new.leases(cluster=True)
+
+
+@pytest.mark.parametrize("method", [Cluster.leave, Cluster.remove])
+def test_a_host_that_departs_gives_all_its_addresses_to_the_others(method: Callable[..., None]) -> None:
+    cluster = Cluster(3)
+    host = cluster["host3"]
+    host.allocate("web")
+
+    method(cluster, host)
+
+    assert [host.name for host in cluster] == ["host1", "host2"]
+    assert free_in(cluster) == 254
+    with pytest.raises(DaemonUnreachableError):
+        host.status()
+    with pytest.raises(RequestError, match="host3 is not in the cluster"):
+        cluster.reboot("host3")
+    with pytest.raises(RequestError, match="at least one host must stay"):
+        method(cluster, ["host1", "host2"])
+
+
+def test_a_removal_during_a_split_says_what_it_waits_for_and_ends_with_the_split() -> None:
+    cluster = Cluster(3)
+    cluster.split("host2")
+
+    with pytest.raises(NotReadyError, match=r"the removal of host3 is not over after 2m: .*host2"):
+        cluster.remove("host3")
+
+    cluster.heal()
+    assert free_in(cluster) == 254
+
+
+def test_a_machine_is_off_for_the_time_of_its_reboot_and_keeps_its_leases() -> None:
+    cluster = Cluster(2)
+    host = cluster["host2"]
+    lease = host.allocate("web")
+
+    cluster.reboot(host, off="20s", wait=False)
+    cluster.advance("19s")
+    with pytest.raises(DaemonUnreachableError):
+        host.status()
+    cluster.advance("2s")
+
+    assert host.leases() == [lease]
+
+
+@pytest.mark.parametrize("founders", [1, 3])
+def test_a_host_that_has_lost_its_disk_is_a_new_peer_and_no_address_is_lost(founders: int) -> None:
+    cluster = Cluster(3, founders=founders)
+    host = cluster["host1"]
+    before = host.status()["peer"]
+    host.allocate("web")
+
+    cluster.lose_disk("host1", off="5s")
+
+    assert host.status()["peer"] != before
+    assert host.leases() == []
+    assert free_in(cluster) == 254
+    assert host.allocate("db").host == "host1"
+
+
+def seconds_of_a_listing(cluster: Cluster) -> float:
+    began = cluster.now
+    cluster["host1"].leases(cluster=True)
+    return cluster.now - began
+
+
+def test_a_delay_lasts_until_the_next_one_or_the_healing() -> None:
+    cluster = Cluster(2)
+
+    cluster.delay("300ms")
+    assert 0.6 < seconds_of_a_listing(cluster) < 0.7
+    cluster.delay(0.1)
+    assert 0.2 < seconds_of_a_listing(cluster) < 0.3
+    cluster.heal()
+    assert seconds_of_a_listing(cluster) < 0.1
+
+
+def test_messages_are_lost_until_the_healing() -> None:
+    cluster = Cluster(2)
+    one, other = cluster
+    cluster.loss("100%")
+    lease = other.allocate("web")
+
+    assert one.leases(cluster=True) == []
+    cluster.heal()
+    assert one.leases(cluster=True) == [lease]
+
+
+@pytest.mark.feature("networks")
+def test_a_network_that_a_test_creates_can_be_used_on_any_host_and_removed() -> None:
+    cluster = Cluster(3, "10.32.0.0/16")
+    cluster["host1"].create_network("red")
+    cluster.advance("5s")
+
+    lease = cluster["host2"].allocate("guest", pool="red")
+
+    with pytest.raises(InUseError, match="still has guest on host2"):
+        cluster["host1"].remove_network("red")
+    cluster["host2"].release(lease)
+    cluster["host1"].remove_network("red")
+    assert cluster["host1"].networks()["networks"] == []
+
+
+def test_events_are_followed_in_simulated_time_and_over_a_restart() -> None:
+    cluster = Cluster(2)
+    host = cluster["host1"]
+    past = list(host.events(follow=False))
+    events = host.events(past[-1]["number"])
+    assert [event["number"] for event in past] == list(range(1, len(past) + 1))
+
+    cluster["host2"].crash()
+    assert next(event for event in events if event["kind"] == "unreachable")["text"] == "host2 cannot be reached"
+    assert 3 < cluster.now < 30
+
+    cluster.reboot(host, off="10s", wait=False)
+    assert "restart" in (event["kind"] for event in events)
+
+
+def test_waiting_for_an_event_that_never_comes_ends_with_an_error() -> None:
+    with pytest.raises(RequestError, match="host1 had no event for 10m"):
+        list(Cluster(1)["host1"].events())
+
+
+@pytest.mark.feature("routes", "tenants")
+@pytest.mark.parametrize("method", ["routes", "tunnels", "audit"])
+def test_what_needs_a_real_host_raises_one_clear_error(method: str) -> None:
+    with pytest.raises(RequestError, match=f"a simulated host has no `{method}`, which needs the kernel"):
+        getattr(Cluster(1)["host1"], method)()

@@ -1,0 +1,92 @@
+"""Follows the free addresses of each side of a split: how long they last, and how many are lacking.
+
+Hosts of one side pass addresses to each other, so only their sum counts. A side *lacks* an address for each container
+that waits for one while the side has none, and for each container that was refused one and would still be running.
+
+For example, a side has 100 free addresses, and 10 containers a minute start on it for half an hour. None stops. The
+addresses last for 10 minutes, and the side lacks 200.
+"""
+
+from __future__ import annotations
+
+from sim.play.containers import Containers
+from sim.play.deployment import Deployment, Isolation
+from sim.play.outcome import Reserve
+from sim.play.site import LOOK_MS, Site
+
+
+def watch_sides(site: Site, deployment: Deployment, containers: Containers) -> list[ReserveWatch]:
+    """Return a watch for each side of each split, and for each pool that the side uses."""
+    watches = []
+    for isolation in deployment.isolations():
+        for pool in dict.fromkeys(deployment.loads[host].pool for host in isolation.hosts):
+            watches.append(ReserveWatch(site, deployment, containers, isolation, pool))
+    return watches
+
+
+class ReserveWatch:
+    """Fills in one `Reserve`. Create it before the operator: it then counts before the events of the same moment."""
+
+    def __init__(
+        self, site: Site, deployment: Deployment, containers: Containers, isolation: Isolation, pool: str
+    ) -> None:
+        name = deployment.roster.describe(isolation.hosts)
+        self.reserve = Reserve(name, isolation.hosts, pool, isolation.from_ms, isolation.until_ms)
+        self.has_begun = False
+        self._has_ended = False
+        self._site = site
+        self._containers = containers
+        self._users = [host for host in isolation.hosts if deployment.loads[host].pool == pool]
+        site.world.loop.after(isolation.from_ms, self._begin)
+        site.world.loop.after(isolation.until_ms, self.end)
+
+    def sample(self) -> None:
+        """Add a point to the lines of this side."""
+        self.reserve.free.append(self._free())
+        self.reserve.refused.append(0)
+        self.count_refusals()
+
+    def count_refusals(self) -> None:
+        """Bring the last point up to date."""
+        self.reserve.refused[-1] = sum(self._containers.refused[host] for host in self._users)
+
+    def end(self) -> None:
+        """The split is over, or the run is."""
+        if self._has_ended or not self.has_begun:
+            return
+        self._has_ended = True
+        self._note_lack()
+        reserve = self.reserve
+        reserve.until_ms = self._site.now_ms
+        reserve.free_at_end = self._free()
+        taken = self._containers.running_on(self._users) - reserve.running_at_start
+        if reserve.lasted_ms is None and taken > 0:
+            passed_ms = reserve.until_ms - reserve.from_ms
+            reserve.would_last_ms = passed_ms + passed_ms * reserve.free_at_end // taken
+
+    def _begin(self) -> None:
+        self.has_begun = True
+        self.reserve.free_at_start = self._free()
+        self.reserve.running_at_start = self._containers.running_on(self._users)
+        self._look()
+
+    def _look(self) -> None:
+        if not self._has_ended:
+            self._note_lack()
+            self._site.world.loop.after(LOOK_MS, self._look)
+
+    def _note_lack(self) -> None:
+        unserved = self._containers.unserved_on(self._users)
+        waiting = self._containers.waiting_on(self._users)
+        if not unserved and not waiting:
+            return
+        free = self._free()
+        # While the side has addresses, a grant for the waiting starts may be on its way, and no host counts it as free.
+        lacking = unserved - free if free else unserved + waiting
+        reserve = self.reserve
+        reserve.lacked = max(reserve.lacked, lacking)
+        if reserve.lacked and reserve.lasted_ms is None:
+            reserve.lasted_ms = self._site.now_ms - reserve.from_ms
+
+    def _free(self) -> int:
+        return self._site.free_among(self.reserve.hosts, self.reserve.pool, self._users)
