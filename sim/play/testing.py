@@ -97,7 +97,7 @@ class Cluster:
 
     # ── the network ──────────────────────────────────────────────────────────────────────────────
 
-    def split(self, *sides: Hosts) -> None:
+    def split(self, *sides: str | Host | Sequence[str | Host]) -> None:
         """Cut the network between the sides, until `heal`. The hosts that are not named form one more side.
 
         A side is a host, a name, or a list: `split("rack1")`, `split(["host1", "host2"])`.
