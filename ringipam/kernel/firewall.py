@@ -91,15 +91,22 @@ def admit(opening: Opening, written: Written | None = None) -> int:
 
 
 def change_hosts(opening: Opening, written: Written) -> int:
-    """Like `admit`, if only the hosts differ from the last call and nobody else has changed a rule. It lists none."""
-    first, transactions = f"{PREFIX}{opening.port}", 0
+    """Like `admit`, if only the hosts differ from the last call and nobody else has changed a rule. It lists none.
+
+    If hosts were only added, it writes only their rules.
+    """
+    first, _ = _called(opening.port)
+    transactions = 0
     for program, wanted in _families(opening):
-        for table in HOOKS:
+        for table in "filter", "raw":
             old = written.get((program, table), {})
-            separations = [chain for chain in SEPARATIONS if chain in map(_target, old.get(f"{first}-TO", ()))]
-            if first in old and old != old | (new := _between_hosts(first, table, wanted, separations)):
+            if first not in old:
+                continue
+            targets = set(map(_target, old[f"{first}-TO"]))
+            new = _accepting(first, table, wanted, [chain for chain in SEPARATIONS if chain in targets])
+            if lines := [line for name, rules in new.items() for line in _changes(name, old[name], rules)]:
                 del written[program, table]
-                _restore(program, table, _definitions(new))
+                _restore(program, table, lines)
                 written[program, table] = old | new
                 transactions += 1
     return transactions
@@ -209,12 +216,22 @@ def _differences(ranges: Sequence[Cidr]) -> Iterator[str]:
 def _accepting(name: str, table: str, wanted: Opening, separations: Iterable[str]) -> Chains:
     """Return the chains for `filter` or `raw`.
 
-    A host's own address can lie in an unrouted part, so each chain tests the hosts before it leaves for those parts.
+    A packet between containers leaves each chain at the rules for the ranges. The rules for hosts come behind these, so
+    their number costs it nothing, and a host that joins is appended. Only a host in an unrouted part must come first,
+    as the chains end for those parts.
     """
     sides = ("-i", "-o") if table == "filter" else ("-i",)
     ways = [way for side in sides for way in _through(side, wanted.devices)]
     local_ways = [f"-i {ROUTED} -o {ROUTED}"] if table == "filter" else []
-    hosts = wanted.hosts if ways else ()
+    early_hosts: list[Cidr] = []
+    late_hosts: list[Cidr] = []
+    if ways:
+        unrouted = [part.range for part in wanted.unrouted]
+        for host in wanted.hosts:
+            if any(host.start in part for part in unrouted):
+                early_hosts.append(host)
+            else:
+                late_hosts.append(host)
     targets = *separations, "ACCEPT"
     chains: Chains = {}
     sources = [f"{card} -j RETURN" for card in _through("-i", wanted.cards)]
@@ -224,14 +241,17 @@ def _accepting(name: str, table: str, wanted: Opening, separations: Iterable[str
         chains[f"{name}-NET"] = [f"-s {source} -d {target} -j ACCEPT" for source, target in wanted.networks]
     chains[name] = [
         *sources,
-        *(f"-s {host} {way} -j {name}-TO" for way in ways for host in hosts),
+        *(f"-s {host} {way} -j {name}-TO" for host in early_hosts for way in ways),
         *(f"-s {part} -j RETURN" for part in wanted.unrouted),
         *(f"-s {managed} {way} -j {name}-TO" for way in ways + local_ways for managed in wanted.ranges),
+        *(f"-s {managed} -j RETURN" for managed in wanted.ranges),
+        *(f"-s {host} {way} -j {name}-TO" for host in late_hosts for way in ways),
     ]
     chains[f"{name}-TO"] = [
-        *(f"-d {host} -j {target}" for host in hosts for target in targets),
+        *(f"-d {host} -j {target}" for host in early_hosts for target in targets),
         *(f"-d {part} -j RETURN" for part in wanted.unrouted),
         *(f"-d {managed} -j {target}" for managed in wanted.ranges for target in targets),
+        *(f"-d {host} -j {target}" for host in late_hosts for target in targets),
     ]
     return chains
 
@@ -356,6 +376,19 @@ def _definitions(chains: Chains) -> list[str]:
     """Return the commands that make these chains, or replace their rules."""
     emptied = [f":{name} - [0:0]" for name in chains]
     return emptied + [f"-A {name} {rule}" for name, rules in chains.items() for rule in rules]
+
+
+def _changes(name: str, old: list[str], new: list[str]) -> list[str]:
+    """Return the commands that give a chain new rules. The old rules stay if they are all among these, in order."""
+    known = set(old)
+    if [rule for rule in new if rule in known] != old:
+        return _definitions({name: new})
+    commands: list[str] = []
+    for place, rule in enumerate(new):
+        if rule not in known:
+            is_last = place == len(old) + len(commands)
+            commands.append(f"-A {name} {rule}" if is_last else f"-I {name} {place + 1} {rule}")
+    return commands
 
 
 def _restore(program: str, table: str, lines: list[str]) -> None:

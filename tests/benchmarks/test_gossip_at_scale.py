@@ -147,6 +147,15 @@ def test_a_change_of_the_routes_costs_at_most_twice_as_much_in_a_ring_of_fifty_t
     assert 0 < large["instructions"] <= 2 * small["instructions"]
 
 
+@pytest.mark.root
+@pytest.mark.needs("iptables")
+def test_packets_are_measured_through_the_rules_of_few_and_of_many_hosts() -> None:
+    few, many = printed("benchmarks.packets", "--hosts", "3", "30", "--rounds", "2")
+
+    assert (few["hosts"], many["hosts"], few["ratio"]["median"]) == (3, 30, 1)
+    assert min(many["packet_us"], many["join_ms"]) > 0
+
+
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.feature("networks")

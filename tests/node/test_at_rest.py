@@ -172,6 +172,43 @@ def test_a_host_that_joins_costs_the_firewalls_one_program(host: str, programs: 
     assert changed == output_in(host, "iptables", "-S")
 
 
+def test_a_join_writes_only_the_rules_of_that_host(
+    host: str, programs: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    iptables = Iptables()
+    commands: list[str] = []
+    restore = firewall._restore
+
+    def noted(program: str, table: str, lines: list[str]) -> None:
+        commands.extend(lines)
+        restore(program, table, lines)
+
+    def look(*addresses: str) -> list[str]:
+        """Return the commands for these hosts."""
+        hosts = [parse_cidr(f"{address}/32") for address in addresses]
+        wanted = Opening(6783, [RANGE], hosts, ["eth0"], [parse_cidr("10.32.0.0/24")])
+        commands.clear()
+        inside(host, partial(iptables.admit, wanted))
+        return list(commands)
+
+    monkeypatch.setattr(firewall, "_restore", noted)
+    look("192.168.77.5")
+
+    assert look("192.168.77.2", "192.168.77.5") == [
+        '-A RINGIPAM-6783 -s 192.168.77.2/32 -i "eth0" -j RINGIPAM-6783-TO',
+        '-A RINGIPAM-6783 -s 192.168.77.2/32 -o "eth0" -j RINGIPAM-6783-TO',
+        "-A RINGIPAM-6783-TO -d 192.168.77.2/32 -j ACCEPT",
+    ]
+    in_an_unrouted_part = look("10.32.0.7", "192.168.77.2", "192.168.77.5")
+    assert [" 10.32.0.7/32 " in command for command in in_an_unrouted_part] == [True, True, True]
+    assert output_in(host, "iptables", "-S", "RINGIPAM-6783-TO").split()[5::6] == [
+        *("10.32.0.7/32", "10.32.0.0/24", str(RANGE), "192.168.77.5/32", "192.168.77.2/32")
+    ]
+    look("192.168.77.2")
+    listed = output_in(host, "iptables", "-S")
+    assert [address in listed for address in ("10.32.0.7", "192.168.77.2", "192.168.77.5")] == [False, True, False]
+
+
 def test_a_rule_that_was_deleted_while_a_host_joined_comes_back(host: str, programs: list[str]) -> None:
     iptables = Iptables()
     inside(host, partial(iptables.admit, opening(1)))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from math import inf
@@ -16,6 +16,7 @@ from ringipam.kernel.netlink import Changes
 from ringipam.kernel.opening import Opening
 from ringipam.kernel.own_table import OwnTable, members
 from ringipam.kernel.workers import in_worker
+from ringipam.model.address import Cidr
 
 LOOK_S = 5.0
 """How often the rules of iptables-legacy are checked, and how soon an error is tried again."""
@@ -32,9 +33,12 @@ class Iptables:
         self._written: firewall.Written = {}
         self._known: tuple[Opening, int | None] | None = None
         """The last opening without its hosts, and the generation of the rules that fit it."""
+        self._hosts: list[Cidr] = []
+        """In the order of their arrival, so that the rules of a new host are appended."""
 
     def admit(self, wanted: Opening) -> bool:
         """Add what is missing. Returns whether the kernel reports the next change. Blocks, and raises OSError."""
+        wanted = wanted._replace(hosts=self._in_order_of_arrival(wanted.hosts))
         is_announced = firewall.announces_changes()
         before = nftables.generation() if is_announced else None
         known, self._known, rest = self._known, None, wanted._replace(hosts=())
@@ -44,6 +48,12 @@ class Iptables:
         if before is not None and nftables.generation() == before + transactions:
             self._known = rest, before + transactions
         return is_announced
+
+    def _in_order_of_arrival(self, hosts: Sequence[Cidr]) -> list[Cidr]:
+        present = set(hosts)
+        stayed = [host for host in self._hosts if host in present]
+        self._hosts = list(dict.fromkeys([*stayed, *hosts]))
+        return self._hosts
 
 
 def tunnel_table(port: int) -> str:
