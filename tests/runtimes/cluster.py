@@ -149,7 +149,8 @@ class Cluster:
         if machine.name in self._proxies:
             self._proxies[machine.name].stop()
         options = [f"--kubeconfig={KUBECONFIG}", f"--hostname-override=node{machine.number}"]
-        options.append(f"--cluster-cidr={cluster_cidr}")
+        if cluster_cidr:
+            options.append(f"--cluster-cidr={cluster_cidr}")
         # The limits of connection tracking belong to the whole system, so kube-proxy leaves them alone.
         limits = ("max-per-core", "tcp-timeout-established", "tcp-timeout-close-wait")
         options += [f"--conntrack-{limit}=0" for limit in limits]
