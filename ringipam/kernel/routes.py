@@ -63,8 +63,9 @@ LINK, NOWHERE = 253, 255
 
 REFUSED = (errno.EHOSTUNREACH, errno.EINVAL, errno.EACCES)
 """The errors of routes of the types unreachable, blackhole and prohibit."""
-MATCHING = 0x2000 | 0x1000
-"""Makes the kernel answer with the route that it has found and its table, not with the way of a packet."""
+MATCHING = {4: 0x2000 | 0x1000, 6: 0x2000}
+"""Family → the flags that make the kernel answer with the route that it has found and its table, not with the way of a
+packet. IPv6 always names the table, and refuses the flag for that."""
 UNUSED = parse_cidr("192.0.2.0/32")
 """For documentation only (RFC 5737)."""
 ELSEWHERE = {4: parse_address("203.0.113.254"), 6: parse_address("2001:db8:ffff:ffff::")}
@@ -275,7 +276,7 @@ def reaches_elsewhere(netlink: Netlink, address: int, within: Cidr) -> bool:
 
 def _foreign(netlink: Netlink, address: int) -> Iterator[tuple[int, int, int]]:
     """Yield the prefix length, type and table of the route to an address, if there is one and it is not ours."""
-    for entry in _find(netlink, address, MATCHING):
+    for entry in _find(netlink, address, MATCHING[family_of(address)]):
         _, length, _, _, table, owner, _, kind, _ = HEAD.unpack_from(entry)
         if owner != PROTOCOL:
             yield length, kind, table
@@ -308,7 +309,9 @@ def way_to(netlink: Netlink, address: int) -> Way | None:
 def forwarding_route(netlink: Netlink, source: int, device: int, target: int) -> tuple[int, Route] | None:
     """Return the table and the route of a packet that arrives on a device, or None if the kernel refuses it."""
     packed = pack_address(target)
-    head = HEAD.pack(family_number(target), 8 * len(packed), 8 * len(packed), 0, 0, 0, 0, 0, MATCHING)
+    head = HEAD.pack(
+        family_number(target), 8 * len(packed), 8 * len(packed), 0, 0, 0, 0, 0, MATCHING[family_of(target)]
+    )
     packet = attribute(DESTINATION, packed) + attribute(SENDER, pack_address(source)) + attribute(ARRIVAL, device)
     with ignoring(*REFUSED, errno.ENETUNREACH, errno.EXDEV):  # the last is from `rp_filter`
         for entry in netlink.ask(GET_ROUTE, head + packet):
