@@ -168,6 +168,7 @@ members = st.builds(
     spans,
     st.none() | st.builds(Serving, some(words), some(words), some(short_prose)),
     st.none() | tunnels,
+    release=st.just("") | words,
 )
 documents = some(
     st.builds(
