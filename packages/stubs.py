@@ -21,10 +21,12 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 from msgspec import Meta, UnsetType, structs
 
 from ringipam import features
-from ringipam.api import legacy
+from ringipam.api import families
+from ringipam.api.config import Config
 from ringipam.api.events import EventsReport
 from ringipam.api.request import OPERATIONS, Operation, Report, dict_name
 from ringipam.api.views import ShowRing, ShowStatus
+from ringipam.client.daemon import written_out
 
 ROOT = Path(__file__).parents[1]
 WIDTH = 120
@@ -40,15 +42,15 @@ from typing_extensions import TypedDict  # before Python 3.12, pydantic refuses 
 '''
 STUB = f"""# The methods of the library, and the arguments of `Config`. {GENERATED}
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import IPv4Interface, IPv6Interface
 from os import PathLike
 from typing import Any, Literal
 
 from ringipam import results
-from ringipam.api import legacy
+from ringipam.api import config
 from ringipam.model.address import Address, Network
-from ringipam.model.public import Lease
+from ringipam.model.public import Guest, Lease
 """
 SHORT = {"IPv4Address | IPv6Address": "Address", "IPv4Network | IPv6Network": "Network"}
 PATH = "str | PathLike[str]"
@@ -101,7 +103,12 @@ def docstring(text: str, depth: int) -> str:
         words = " ".join(item.split())
         return textwrap.fill(words, WIDTH, initial_indent=indent, subsequent_indent=further, break_on_hyphens=False)
 
-    return "\n\n".join("\n".join(map(filled, re.split(r"\n(?=:param)", part))) for part in parts) + "\n"
+    def paragraph(part: str) -> str:
+        if part.startswith(">>>"):  # an example keeps its lines
+            return textwrap.indent(part, indent)
+        return "\n".join(map(filled, re.split(r"\n(?=:param)", part)))
+
+    return "\n\n".join(map(paragraph, parts)) + "\n"
 
 
 class Results:
@@ -112,8 +119,8 @@ class Results:
         self._reports: dict[str, type] = {}
         self._old: dict[Any, dict[str, str]] = {}
         for one in OPERATIONS:
-            if issubclass(one.kind, legacy.WITH_OLD_FIELDS):
-                self._old[one.answer] = {legacy.IPV6: f'NotRequired["{dict_name(one.answer)}"]'}
+            if issubclass(one.kind, families.WITH_OLD_FIELDS):
+                self._old[one.answer] = {families.IPV6: f'NotRequired["{dict_name(one.answer)}"]'}
             if one.kind in (ShowStatus, ShowRing):
                 self._old[one.answer]["universe"] = "str"
 
@@ -186,17 +193,17 @@ def _function(name: str, shape: inspect.Signature, about: str) -> str:
 
 def _config() -> str:
     parameters = [inspect.Parameter("self", inspect.Parameter.POSITIONAL_OR_KEYWORD)]
-    for field in sorted(dataclasses.fields(legacy.Config), key=lambda field: bool(field.kw_only)):
+    for field in sorted(dataclasses.fields(Config), key=lambda field: bool(field.kw_only)):
         kind = inspect.Parameter.KEYWORD_ONLY if field.kw_only else parameters[0].kind
         hint = WIDER.get(field.name, str(field.type).replace("Path", PATH))
         is_plain = isinstance(field.default, str | int | float | tuple | None)
         parameters.append(
             inspect.Parameter(field.name, kind, default=field.default if is_plain else ..., annotation=hint)
         )
-    about = inspect.cleandoc(legacy.Config.__doc__ or "")
+    about = inspect.cleandoc(Config.__doc__ or "")
     init = _function("__init__", inspect.Signature(parameters, return_annotation="None"), about)
     summary = about.partition("\n\n")[0]
-    return f"class Config(legacy.Config):\n{docstring(summary, 1)}\n    {init}"
+    return f"class Config(config.Config):\n{docstring(summary, 1)}\n    {init}"
 
 
 def sources() -> dict[Path, str]:
@@ -208,7 +215,7 @@ def sources() -> dict[Path, str]:
     served = [stub.served(one) for one in operations if one.has_method]
     written = [
         _function(name, inspect.signature(method), inspect.getdoc(method) or "")
-        for name, method in legacy.written_out().items()
+        for name, method in written_out().items()
     ]
     for one in operations:
         if issubclass(one.answer, Report) and any(f"results.{dict_name(one.answer)}:" in text for text in written):

@@ -1,7 +1,23 @@
 """A distributed IP address manager. Hosts divide address ranges among themselves, and never issue an address twice.
 
-All names are imported on first use, so that the command line starts quickly and the core imports nothing that does I/O.
+There are three ways in. All have `allocate`, `claim`, `lookup`, `release`, `reconcile`, `leases` and `status`.
+
+- `Client` and `AsyncClient` ask a daemon.
+- `open_host` makes your program a whole host, with routes, tunnels, networks and names. It gives you a client.
+- `open_node` only hands out addresses.
+
+>>> import ringipam
+>>> config = ringipam.Config("10.32.0.0/12", data_dir="data", socket="ipam.sock", listen="127.0.0.1:0")
+>>> with ringipam.open_host(config) as host:
+...     lease = host.allocate("web")
+...     print(lease.interface)
+...     released = host.release(lease)
+10.32.0.1/12
+
+As root, `host.connect_guest(lease, netns="web")` gives a network namespace that address, and connects it.
 """
+
+# All names are imported on first use, so that the command line starts quickly and the core imports nothing with I/O.
 
 from __future__ import annotations
 
@@ -11,9 +27,11 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from ringipam import results as results
     from ringipam.api.legacy import DualStack, open_dual_stack
+    from ringipam.api.node import Node
     from ringipam.api.typed import Config
     from ringipam.client.blocking import Client
     from ringipam.client.concurrent import AsyncClient
+    from ringipam.embedded import open_host
     from ringipam.errors import (
         ArgumentTypeError,
         DaemonUnreachableError,
@@ -32,8 +50,7 @@ if TYPE_CHECKING:
         UnauthorizedError,
     )
     from ringipam.library import open_node
-    from ringipam.model.public import Lease
-    from ringipam.node.node import Node
+    from ringipam.model.public import Guest, Lease
 
     __version__: str
 
@@ -46,6 +63,7 @@ __all__ = [
     "DualStack",
     "FencedError",
     "ForbiddenError",
+    "Guest",
     "InUseError",
     "Lease",
     "NoSpaceError",
@@ -60,17 +78,20 @@ __all__ = [
     "StoreError",
     "UnauthorizedError",
     "open_dual_stack",
+    "open_host",
     "open_node",
 ]
 
 _MODULES = {
     "AsyncClient": "client.concurrent",
     "Client": "client.blocking",
-    "Config": "api.legacy",
+    "Config": "api.config",
     "DualStack": "api.legacy",
+    "Guest": "model.public",
     "Lease": "model.lease",
-    "Node": "node.node",
+    "Node": "api.node",
     "open_dual_stack": "api.legacy",
+    "open_host": "embedded",
     "open_node": "library",
 }
 
@@ -82,7 +103,7 @@ def _load(name: str) -> object:
         return import_module(f"{__name__}.results")
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    if name in _MODULES and name not in ("Config", "Lease"):
+    if name in _MODULES and name not in ("Config", "Guest", "Lease"):
         import_module(f"{__name__}.features").modules("requests")  # they add their methods to nodes and clients
     value: object = getattr(import_module(f"{__name__}.{_MODULES.get(name, 'errors')}"), name)
     globals()[name] = value

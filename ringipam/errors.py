@@ -109,3 +109,8 @@ def error_from_code(code: str, message: str, details: Mapping[str, object] | Non
 
 def _kinds(root: type[RingIpamError]) -> list[type[RingIpamError]]:
     return [root, *(kind for child in root.__subclasses__() for kind in _kinds(child))]
+
+
+def first_error(error: BaseException) -> BaseException:
+    """Return the first error of a group, such as trio raises for its tasks, or else the error itself."""
+    return first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error

@@ -32,7 +32,7 @@ BEYOND_CI = (
     *("packages/test_image_plugins.py", "runtimes/test_kubernetes_changes.py"),
     "runtimes/test_kubernetes_services.py",
     *("runtimes/test_kubernetes_with_tunnels.py", "packages/test_names_with_systemd.py"),
-    *("features/dns/rules/", "features/nodes/", "features/pods/"),
+    *("features/dns/rules/", "features/guests/test_example_runtime.py", "features/nodes/", "features/pods/"),
     *("hosts/test_hosts_removed.py", "hosts/test_hosts_without_memory.py", "hosts/test_recovery.py"),
     *("features/machines/test_dhcp_after_lost_data.py", "packages/test_ansible_role.py"),
     "hosts/test_tunnels_switch.py::test_status_and_the_metrics",

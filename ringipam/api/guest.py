@@ -16,6 +16,7 @@ from ringipam.model.address import address_text, parse_address, parse_listed
 from ringipam.model.lease import Lease, check_id, gateway_id
 from ringipam.model.names import names_text
 from ringipam.model.plan import Pool
+from ringipam.model.public import GUEST_LEASES_MAX
 
 
 class GuestReport(Report):
@@ -99,3 +100,25 @@ async def _held(ask: Ask, holder: str) -> tuple[Lease, ...]:
     found = await ask(Leases(holder, own=True))
     assert isinstance(found, LeaseList)
     return found.leases
+
+
+class AdmittedReport(Report):
+    """The settings for a guest behind this host."""
+
+    mtu: int
+    name_servers: list[str]
+    search_domain: str | None
+
+
+def _check_leases(leases: dict[str, str]) -> dict[str, str]:
+    if not 0 < len(leases) <= GUEST_LEASES_MAX:
+        raise RequestError(f"a guest has 1 to {GUEST_LEASES_MAX} leases on one interface, not {len(leases)}")
+    return {number: check_id(holder) for number, holder in leases.items()}
+
+
+@served("POST /v1/guests", "admit_guest", "allocate", daemon=True)
+class AdmitGuest(Request[AdmittedReport], frozen=True):
+    """Check leases for `connect_guest`, and keep the rules for guests from now on. The caller wires the guest."""
+
+    leases: Annotated[dict[str, str], Outer("The number of each lease, with its holder.", _check_leases)]
+    caller: Annotated[str, Outer("The boot id, a space, and the inode of the caller's network namespace.")]

@@ -9,14 +9,15 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Interface, IPv6Interface
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from ringipam.api.cluster import RemovePeers, ShowPlan
+from ringipam.api.families import of_family
 from ringipam.api.guest import ShowGuest
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Leases, Reconcile, Release
 from ringipam.api.request import Verb
 from ringipam.api.typed import AsyncMethods
-from ringipam.api.views import ShowStatus, ShowUsage
+from ringipam.api.views import ShowConflicts, ShowPeers, ShowRing, ShowStatus, ShowUsage
 from ringipam.errors import ForbiddenError, NotFoundError, RequestError
 from ringipam.model.address import Address, Network, address_text, parse_address, parse_cidr
 from ringipam.model.arguments import as_number, as_text, as_text_mapping, as_texts, wrong_type
@@ -66,6 +67,12 @@ class Interface(AsyncMethods, ABC):
 
         Waits up to `timeout` seconds for a ring and for space from other hosts. Raises NoSpaceError or
         RequestTimeoutError, which give the reason.
+
+        >>> lease = host.allocate("web", labels={"runtime": "mine"})
+        >>> lease.interface
+        '10.32.0.1/12'
+        >>> host.allocate("web") == lease
+        True
         """
         leased: Leased = await self.perform(
             Allocate, id=id, subnet=subnet, timeout=timeout, labels=labels or {}, class_=class_, pool=pool, block=block
@@ -92,6 +99,9 @@ class Interface(AsyncMethods, ABC):
         """Claim exactly this address, such as `10.32.0.9/12`, for `id`. Raises InUseError, which names the holder.
 
         The length can be left out if only one is possible.
+
+        >>> host.claim("db", "10.32.0.9/12").class_
+        'static'
         """
         address, slash, length = typed(as_text("interface", interface)).partition("/")
         if not slash:
@@ -142,7 +152,12 @@ class Interface(AsyncMethods, ABC):
         return pools, [status["subnet"].split(), [one["range"] for one in status["ranges"]]]
 
     async def lookup(self, id: str) -> list[Lease]:  # noqa: A002
-        """Return the leases of `id` on this host."""
+        """Return the leases of `id` on this host.
+
+        >>> lease = host.allocate("web")
+        >>> host.lookup("web") == [lease]
+        True
+        """
         return await self._leases(Leases, id=as_text("id", id))
 
     async def release(
@@ -154,7 +169,11 @@ class Interface(AsyncMethods, ABC):
         """Release a `Lease`, or all leases of `id` on this host, or one address. Returns the released leases.
 
         A `Lease`, or its number in `lease`, releases only that lease, so the call can be repeated safely. Raises
-        NotFoundError if there is no such lease.
+        NotFoundError if there is no such lease. A daemon or `open_host` first removes the link of `connect_guest`.
+
+        >>> lease = host.allocate("web")
+        >>> host.release(lease) == [lease]
+        True
         """
         if isinstance(id, Lease):
             if address is not None or lease is not None:
@@ -198,6 +217,13 @@ class Interface(AsyncMethods, ABC):
         `live_ids` must include containers that are about to start again. These leases stay in any case: those younger
         than `older_than` seconds, claimed addresses, whole blocks, leases that an integration of ringipam made, and
         leases without all `labels`. With `dry_run` nothing is released.
+
+        After the host's start, all leases count as new. So at the start of your program, before it starts any
+        container, give `older_than=0`.
+
+        >>> leases = [host.allocate(name, labels={"runtime": "mine"}) for name in ("web", "db")]
+        >>> [lease.id for lease in host.reconcile(["web"], older_than=0, labels={"runtime": "mine"})]
+        ['db']
         """
         live = sorted(check_ids(as_texts("live_ids", live_ids)))
         age_s = check_age(as_number("older_than", older_than))
@@ -216,6 +242,10 @@ class Interface(AsyncMethods, ABC):
         older_than: float = 0.0,
     ) -> list[Lease]:
         """Return the leases of this host, or of all reachable hosts, that meet all given conditions.
+
+        >>> leases = [host.allocate(name) for name in ("web-1", "web-2", "db")]
+        >>> sorted(lease.id for lease in host.leases(match="web-*"))
+        ['web-1', 'web-2']
 
         :param cluster: List the leases of all hosts.
         :param id: Only the leases of this holder.
@@ -253,9 +283,26 @@ class Interface(AsyncMethods, ABC):
         return found
 
     async def status(self) -> results.StatusDict:
-        """Return the state of the node, as in `ringipam status --json`."""
+        """Return the state of this host, as in `ringipam status --json`.
+
+        >>> status = host.status()
+        >>> status["state"], status["leases"], status["warnings"]
+        ('ready', 0, [])
+        """
         status: results.StatusDict = await self.perform(ShowStatus)
         return status
+
+    async def ring(self, family: int | None = None) -> results.RingDict:
+        """Return the owners of all addresses, as in `ringipam ring --json`. Old: `family`, 4 or 6."""
+        return cast("results.RingDict", of_family(await self.perform(ShowRing), family))
+
+    async def peers(self, family: int | None = None) -> results.PeersDict:
+        """Return the other members, as in `ringipam peers --json`. Old: `family`, 4 or 6."""
+        return cast("results.PeersDict", of_family(await self.perform(ShowPeers), family))
+
+    async def conflicts(self, family: int | None = None) -> results.ConflictsDict:
+        """Return the addresses that more than one host may use, as in `ringipam conflicts --json`. Old: `family`."""
+        return cast("results.ConflictsDict", of_family(await self.perform(ShowConflicts), family))
 
     async def remove_peers(
         self, *peers: str, off: bool = False, force: bool = False, dry_run: bool = False, timeout: float = USUAL_TIMEOUT

@@ -302,6 +302,8 @@ class Release(Request[LeaseList], frozen=True):
             str,
         ),
     ] = None
+    dry_run: bool = False
+    """Only find the leases, or the refusal. A host first removes the links of their guests."""
 
     def ends_a_use(self) -> bool:
         return True
@@ -327,6 +329,8 @@ class Reconcile(Request[LeaseList], frozen=True):
     ] = {}
     """So each runtime on a host can reconcile its own."""
     dry_run: DryRun = False
+    only: frozenset[str] | None = None
+    """The numbers of the leases that may end: those of a dry run, after which the host has removed their links."""
 
 
 @served("GET /v1/leases", "lookup", "read", method=False)

@@ -39,7 +39,7 @@ Json = dict[str, Any]
 Permission = Literal["public", "read", "allocate", "admin"]
 """Who may send a request. Each includes those before it."""
 Answer = Struct | dict[str, object] | RingIpamError | None
-"""A dictionary is a report to which the fields of earlier releases were added (ringipam.api.legacy)."""
+"""A dictionary is a report to which the fields of earlier releases were added (ringipam.api.families)."""
 REQUIRED = Parameter.empty
 
 

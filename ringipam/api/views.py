@@ -23,7 +23,7 @@ RangeState = Annotated[Closed, about("Only for a range that the cluster is leavi
 
 
 class View(Request[R], frozen=True):
-    """A view of which earlier releases had one for each family. Its handler ignores that (ringipam.api.legacy)."""
+    """A view of which earlier releases had one for each family. Its handler ignores that (api/families.py)."""
 
     family: Annotated[int | None, Outer("Old: only about ranges of this family.", int, Literal["4", "6"])] = None
 

@@ -11,7 +11,7 @@ from dataclasses import fields
 from operator import methodcaller
 from pathlib import Path
 
-from ringipam.api import legacy
+from ringipam.api.config import Config as PublicConfig
 from ringipam.errors import RequestError
 from ringipam.model.config import DNS_ADDRESS, SYSTEM_SOCKET, Config, load_config
 from ringipam.terminal import progress
@@ -171,7 +171,7 @@ def _launch(options: Namespace) -> int:
         settings.pop("peers", None)  # use those in the configuration file
 
     def load() -> Config:
-        return load_config(file, settings, legacy.Config)
+        return load_config(file, settings, PublicConfig)
 
     try:
         config = load()

@@ -11,10 +11,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ringipam.api.interface import USUAL_TIMEOUT
-from ringipam.api.legacy import written_out
 from ringipam.api.request import Verb
 from ringipam.api.typed import BlockingMethods
-from ringipam.client.daemon import DaemonInterface
+from ringipam.client.daemon import DaemonInterface, written_out
 from ringipam.client.events import Events
 from ringipam.model.config import TIMEOUT_S
 
@@ -59,7 +58,10 @@ async def _next(events: Events) -> results.EventDict | None:
 
 
 class Client(BlockingMethods):
-    """The methods of a node, carried out by the daemon at `socket`. The default is the socket of `ringipam launch`.
+    """Asks the daemon at `socket`. The default is the socket of `ringipam launch`.
+
+    Most programs need `allocate`, `connect_guest`, `release` and `reconcile`, and sometimes `claim`, `lookup`,
+    `leases`, `disconnect_guest`, `status`, `events` and `metrics`. The other methods are those of an operator.
 
     The client connects when it is first used, and again after the daemon was restarted. Every method raises
     DaemonUnreachableError if no daemon answers, and otherwise the same errors as the node's method. Use it as a context
@@ -109,7 +111,10 @@ class Client(BlockingMethods):
         """Iterate over the daemon's events, oldest first, and wait for new ones.
 
         An event of the kind `gap` stands for events that were missed, and one of the kind `restart` for a restart of
-        the daemon. After either, read the state again. A node in this process has no events.
+        the daemon. After either, read the state again. `open_node` has no events.
+
+        >>> [event["level"] for event in host.events(follow=False) if "formed the ring" in event["text"]]
+        ['info']
 
         :param after: Begin after the event with this number: 0 for all that the daemon has, None for only new ones.
         :param follow: If false, end after the events that the daemon has now.

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +14,7 @@ from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
 from ringipam.client.daemon import DaemonInterface
 from ringipam.client.events import Events
+from ringipam.client.guests import T
 
 if TYPE_CHECKING:
     from ringipam import results
@@ -72,6 +74,11 @@ class AsyncClient(DaemonInterface):
         self._slots = self._slots or anyio.Semaphore(CONNECTIONS_MAX)
         async with self._slots:
             return await super().perform(kind, **arguments)
+
+    async def _blocking(self, function: Callable[[], T]) -> T:
+        """A worker of the event loop only waits, as the program may have moved it into another namespace."""
+        with ThreadPoolExecutor(1) as new_thread:
+            return await anyio.to_thread.run_sync(new_thread.submit(function).result)
 
     async def _dial(self) -> _Connection:
         address = self._address

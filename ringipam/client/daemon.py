@@ -9,9 +9,10 @@ import socket as sockets
 import struct
 from abc import abstractmethod
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, suppress
 from http import HTTPStatus
+from inspect import iscoroutinefunction
 from itertools import accumulate
 from pathlib import Path
 from typing import Any, Protocol
@@ -19,13 +20,14 @@ from urllib.parse import quote, urlencode
 
 from msgspec.json import encode as encode_json
 
-from ringipam.api.interface import USUAL_TIMEOUT
-from ringipam.api.legacy import Interface
+from ringipam.api.interface import USUAL_TIMEOUT, Interface
 from ringipam.api.request import Json, Operation, Report, Verb, in_path
 from ringipam.client.address import daemon_address
 from ringipam.client.answers import AnswerParser, is_stale
+from ringipam.client.guests import GuestMethods
 from ringipam.errors import (
     DaemonUnreachableError,
+    ForbiddenError,
     NotFoundError,
     NotReadyError,
     RequestError,
@@ -40,6 +42,8 @@ from ringipam.model.public import Lease
 
 REQUEST_SIZE_MAX = 128 * 1024
 """Daemons of earlier releases refuse larger bodies."""
+MALFORMED = (ValueError, KeyError, TypeError, AttributeError)
+"""What reading an answer of another form raises."""
 GRACE_S = 20.0
 """How long a client waits beyond the daemon's own timeout. An address by routes takes up to 15 s by default."""
 
@@ -58,10 +62,11 @@ class Connection(Protocol):
     async def aclose(self) -> None: ...
 
 
-class DaemonInterface(Interface):
+class DaemonInterface(GuestMethods):
     """The methods of a node, carried out by a daemon. `ringipam.Client` explains the arguments."""
 
     _timeout_s = TIMEOUT_S
+    _why_unreachable: Callable[[], RingIpamError | None] | None = None
 
     def __init__(
         self,
@@ -97,38 +102,48 @@ class DaemonInterface(Interface):
             await self._idle.pop()[0].aclose()
 
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
-        """Send one request, on an idle connection if there is one.
-
-        If that connection breaks, a request that may be repeated is sent once more, on a new connection.
-        """
-        operation, name = kind.operation, self._address.name
+        operation = kind.operation
         timeout_s = check_timeout(as_number("timeout", self._timeout_of(arguments.get("timeout"))))
         if any(outer.parameter == "timeout" for outer in operation.fields.values()):
             arguments["timeout"] = timeout_s
-        timeout_s += GRACE_S
         arguments = operation.plain(arguments)  # without defaults, as earlier daemons refuse fields that are new
         route, request = encode(operation, arguments, self._address.token)
+        once = operation.once or arguments.get("id") == "_"  # that id is a new holder each time
+        return decode(operation, *await self._send(route, request, timeout_s + GRACE_S, once=once))
+
+    async def _send(self, route: str, request: bytes, timeout_s: float, *, once: bool = False) -> tuple[int, bytes]:
+        """Send one request, on an idle connection if there is one. Returns the status and the body of the answer.
+
+        If that connection breaks, a request that may be repeated is sent once more, on a new connection.
+        """
+        name = self._address.name
         while self._idle:
             connection, answers, process = self._idle.pop()
             if process != os.getpid() or is_stale(connection.socket.fileno()):
                 await connection.aclose()
                 continue
             try:
-                return decode(operation, *await self._exchange(connection, answers, request, timeout_s))
+                return await self._exchange(connection, answers, request, timeout_s)
             except OSError:
-                if operation.once or arguments.get("id") == "_":  # that id is a new holder each time
-                    raise connection_lost(name, route) from None
+                if once:
+                    raise await self._explained(connection_lost(name, route)) from None
             break
         try:
             connection = await self._dial()
         except (OSError, ValueError) as error:
             cause = error.__cause__ or error
-            raise unreachable(name, getattr(cause, "strerror", None) or str(cause)) from None
+            raise await self._explained(unreachable(name, getattr(cause, "strerror", None) or str(cause))) from None
         try:
             _discard_on_close(connection.socket)
-            return decode(operation, *await self._exchange(connection, AnswerParser(), request, timeout_s))
+            return await self._exchange(connection, AnswerParser(), request, timeout_s)
         except OSError:
-            raise connection_lost(name, route) from None
+            raise await self._explained(connection_lost(name, route)) from None
+
+    async def _explained(self, error: DaemonUnreachableError) -> RingIpamError:
+        """A host in this process knows why it does not answer."""
+        if self._why_unreachable is None:
+            return error
+        return await self._blocking(self._why_unreachable) or error
 
     async def _exchange(
         self, connection: Connection, answers: AnswerParser, request: bytes, timeout_s: float
@@ -162,11 +177,8 @@ class DaemonInterface(Interface):
         labels: Mapping[str, str] | None = None,
         dry_run: bool = False,
     ) -> list[Lease]:
-        """Release the leases of this host whose containers are not in `live_ids`, like `Node.reconcile`.
-
-        If the ids do not fit into one request, the remaining ones are compared here. The leases are then released one
-        by one, by their number. After an error, the next call releases the rest.
-        """
+        # If the ids do not fit into one request, the remaining ones are compared here. The leases are then released
+        # one by one, by their number. After an error, the next call releases the rest.
         live = sorted(check_ids(as_texts("live_ids", live_ids)))
         ends = list(accumulate(len(json.dumps(holder)) + 2 for holder in live))
         fit = bisect_right(ends, REQUEST_SIZE_MAX - 256 - len(json.dumps(as_text_mapping("labels", labels or {}))))
@@ -178,6 +190,27 @@ class DaemonInterface(Interface):
                 with suppress(NotFoundError):  # its holder has released it already
                     await self.release(lease.id, lease=lease.lease)
         return gone
+
+    reconcile.__doc__ = Interface.reconcile.__doc__
+
+    async def metrics(self) -> str:
+        """Return the host's metrics in the text format of Prometheus, as `GET /metrics` does.
+
+        >>> "ringipam_leases" in host.metrics()
+        True
+        """
+        request = _http_request("GET", "/metrics", b"", self._address.token)
+        status, body = await self._send("GET /metrics", request, self._timeout_s + GRACE_S)
+        if status != HTTPStatus.OK:
+            raise _error_in(status, body)
+        return body.decode(errors="replace")
+
+
+def written_out() -> dict[str, Callable[..., Any]]:
+    """The methods of a client that do not follow from a request, by name."""
+    members = {**vars(DaemonInterface), **vars(GuestMethods), **vars(Interface)}
+    names = [name for name in members if not name.startswith("_") and name not in ("perform", "aclose")]
+    return {name: members[name] for name in names if iscoroutinefunction(members[name])}
 
 
 def _discard_on_close(socket: sockets.socket) -> None:
@@ -219,30 +252,47 @@ def encode(operation: Operation, arguments: Json, token: str | None) -> tuple[st
         path += f"?{urlencode(texts)}" if texts else ""
     else:
         body = encode_json(fields, enc_hook=str)
+    return route, _http_request(method, path, body, token)
+
+
+def _http_request(method: str, path: str, body: bytes, token: str | None) -> bytes:
     shown = "" if token is None else f"Authorization: Bearer {token}\r\n"
     head = f"{method} {path} HTTP/1.1\r\nHost: localhost\r\n{shown}Content-Length: {len(body)}\r\n\r\n"
-    return route, head.encode("ascii") + body
+    return head.encode("ascii") + body
 
 
 def decode(operation: Operation, status: int, body: bytes) -> Any:
     """Decode an answer. Raises a RingIpamError if it is an error."""
-    if status == HTTPStatus.UNAUTHORIZED:
-        raise UnauthorizedError(body[:200].decode(errors="replace").strip())
-    if status == HTTPStatus.SERVICE_UNAVAILABLE and body.endswith(b"try again\n"):  # too many connections
-        raise NotReadyError(body[:200].decode(errors="replace").strip())
+    if status >= HTTPStatus.MULTIPLE_CHOICES:
+        raise _error_in(status, body)
     try:
         data = json.loads(body)
-        if status < 300:
-            if operation.answer is type(None):
-                return None
-            read = dict if issubclass(operation.answer, Report) else operation.answer.from_json
-            return operation.kind.result(read(data))
-        error = data["error"]
-        code, message = str(error.pop("code")), str(error.pop("message"))
-    except (ValueError, KeyError, TypeError, AttributeError):
-        shown = body[:80].decode(errors="replace").strip()
-        raise RingIpamError(f"the server is not a ringipam daemon, as it answered {status} {shown!r}") from None
-    raise error_from_code(code, message, error)
+        if operation.answer is type(None):
+            return None
+        read = dict if issubclass(operation.answer, Report) else operation.answer.from_json
+        return operation.kind.result(read(data))
+    except MALFORMED:
+        raise _not_a_daemon(status, body) from None
+
+
+def _error_in(status: int, body: bytes) -> RingIpamError:
+    text = body[:200].decode(errors="replace").strip()
+    if status == HTTPStatus.UNAUTHORIZED:
+        return UnauthorizedError(text)
+    if status == HTTPStatus.SERVICE_UNAVAILABLE and body.endswith(b"try again\n"):  # too many connections
+        return NotReadyError(text)
+    try:
+        error = json.loads(body)["error"]
+        code = str(error.pop("code"))
+        message = str(error.pop("message"))
+    except MALFORMED:
+        return ForbiddenError(text) if status == HTTPStatus.FORBIDDEN else _not_a_daemon(status, body)
+    return error_from_code(code, message, error)
+
+
+def _not_a_daemon(status: int, body: bytes) -> RingIpamError:
+    shown = body[:80].decode(errors="replace").strip()
+    return RingIpamError(f"the server is not a ringipam daemon, as it answered {status} {shown!r}")
 
 
 def unreachable(socket: object, why: str) -> DaemonUnreachableError:

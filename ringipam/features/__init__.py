@@ -16,6 +16,7 @@ FEATURES = (
     "podman",
     "dns",
     "pods",
+    "guests",
     "nodes",
     "retiring",
     "tenants",

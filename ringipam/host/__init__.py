@@ -1,5 +1,7 @@
 """What the daemon gives to the features, and does on this host without any.
 
+"The daemon" is also a host in a user's program (embedded.py), so a feature changes nothing that belongs to the process.
+
 The `host.py` of a feature has one async context manager, `open_host(host: Host)`. The daemon enters them in the order
 of the list of features, before it serves the API. When it stops, it calls `before_stop`, closes the node and then the
 API, and leaves them in the reverse order. A feature runs its tasks with `upkeep.running`, so they end in that order.
@@ -60,6 +62,8 @@ class Host:
         self.presence = presence
         self.announcements = Announcements(table)
         self.surroundings = Surroundings(node, table, self.announcements)
+        self.is_service = False
+        """Whether it is the daemon. The service manager of a host in a program belongs to that program."""
         self.takes_addresses = False
         """Whether features may put addresses on the interfaces, and use `announcements`."""
         self.asker: Asker = node
@@ -92,10 +96,13 @@ class Host:
 
 
 @asynccontextmanager
-async def open_network(node: Node, log: Sequence[Line] = (), *, only_looks: bool = False) -> AsyncIterator[Host]:
+async def open_network(
+    node: Node, log: Sequence[Line] = (), *, only_looks: bool = False, is_service: bool = False
+) -> AsyncIterator[Host]:
     """Look for strangers, and announce the addresses of features, during the block."""
     with Netlink() as netlink, Changes(INTERFACES) as changes, Presence() as presence:
         host = Host(node, AddressTable(netlink, changes), presence, log)
+        host.is_service = is_service
         node.find_offer = partial(find_offer, host)
         async with running() as nursery:
             if host.announcements.is_able:

@@ -81,7 +81,27 @@ class Limit(logging.Filter):
         return told
 
 
-class Journal(logging.Handler):
+class RecentLines(logging.Handler):
+    """Keeps the latest lines of the log, which are a host's events."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.recent: deque[Line] = deque(maxlen=RECENT_MAX)
+        self._limit = Limit()
+        self.addFilter(self._limit)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        number = self.recent[-1].number + 1 if self.recent else 1
+        text = _printable(record.getMessage()[:RECENT_LENGTH_MAX])
+        self.recent.append(Line(number, record.created, record.levelno, getattr(record, "kind", ""), text))
+
+    def write_summaries(self, *, all_of_them: bool = False) -> None:
+        """Write how many lines were left out in windows that are over, or in all windows."""
+        for record in self._limit.take_summaries(all_of_them=all_of_them):
+            self.emit(record)
+
+
+class Journal(RecentLines):
     """Writes log lines to `stream`, in one of `LOG_FORMATS`. If `prefixed`, each line begins with its priority."""
 
     def __init__(self, stream: TextIO, format_: str, *, prefixed: bool = False) -> None:
@@ -91,13 +111,9 @@ class Journal(logging.Handler):
         self._prefixed = prefixed
         self.for_machines = prefixed or self._is_json
         """Whether the reader is a program that expects only log lines."""
-        self.recent: deque[Line] = deque(maxlen=RECENT_MAX)
-        self._limit = Limit()
-        self.addFilter(self._limit)
 
     def emit(self, record: logging.LogRecord) -> None:
-        number, text = self.recent[-1].number + 1 if self.recent else 1, record.getMessage()[:RECENT_LENGTH_MAX]
-        self.recent.append(Line(number, record.created, record.levelno, getattr(record, "kind", ""), _printable(text)))
+        super().emit(record)
         with suppress(OSError, ValueError):  # nobody reads the log any more, and the daemon must continue
             prefix = f"<{PRIORITIES.get(record.levelno, 6)}>" if self._prefixed else ""
             self._stream.write("".join(f"{prefix}{line}\n" for line in self._lines(record)))
@@ -116,11 +132,6 @@ class Journal(logging.Handler):
         if traceback:
             line["traceback"] = traceback
         return [json.dumps(line, ensure_ascii=False)]
-
-    def write_summaries(self, *, all_of_them: bool = False) -> None:
-        """Write how many lines were left out in windows that are over, or in all windows."""
-        for record in self._limit.take_summaries(all_of_them=all_of_them):
-            self.emit(record)
 
 
 def open_journal(format_: str) -> Journal:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import trio
 
+from ringipam.forks import hide_from_children
 from ringipam.kernel.netlink import WithSocket
 from ringipam.kernel.shortage import SHORTAGES
 
@@ -30,7 +31,7 @@ class Presence(WithSocket):
     """This daemon, as the others in its network namespace see it."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_UNIX)
+        self._socket = hide_from_children(socket.socket(socket.AF_UNIX))
         self._name = PREFIX + secrets.token_hex(8).encode()
         self._shared_until_s = 0.0
 

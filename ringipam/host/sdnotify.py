@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import socket
 import struct
 from collections.abc import Sequence
 from contextlib import suppress
 
+from ringipam.log import get_logger
+
 FIRST_DESCRIPTOR = 3
 """Of those that the manager passes (sd_listen_fds(3))."""
 
-logger = logging.getLogger("ringipam")
+logger = get_logger()
 
 
 def notify(*assignments: str, sockets: Sequence[socket.socket] = ()) -> None:

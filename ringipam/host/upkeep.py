@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -14,12 +13,13 @@ from msgspec import convert
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.request import Request
 from ringipam.errors import RingIpamError
+from ringipam.log import get_logger
 from ringipam.model.plan import TABLES, Plan
 from ringipam.server.routes import Asker
 
 A = TypeVar("A")
 
-logger = logging.getLogger("ringipam")
+logger = get_logger()
 
 
 def now_s() -> float:

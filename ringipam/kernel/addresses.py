@@ -33,8 +33,10 @@ VIRTUAL, SPARE = 201, 202
 FOREVER = 0xFFFFFFFF
 IP_FREEBIND = 15
 """The option with which a socket can bind an address that is not there yet."""
-LOOPBACK, OF_THE_HOST = 1, 254
-"""The index of `lo` in every network namespace, and a scope."""
+LOOPBACK = 1
+"""The index of `lo` in every network namespace."""
+OF_THE_LINK, OF_THE_HOST = 253, 254
+"""Scopes."""
 
 NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
 ADDRESS, LOCAL, LIFETIMES, FLAGS, TARGET, TAG = 1, 2, 6, 8, 10, 11
@@ -196,6 +198,12 @@ def put_address(
 def put_on_loopback(netlink: Netlink, address: int) -> None:
     """Add an address to `lo`. Containers reach it there, but the host never chooses it as a source. Raises OSError."""
     netlink.ask(NEW_ADDRESS, _body(LOOPBACK, address, 32, scope=OF_THE_HOST), CREATE | REPLACE)
+
+
+def put_link_local(netlink: Netlink, device: int, address: int) -> None:
+    """Add an address that is valid only on this link, so that many links can have the same one. Raises OSError."""
+    body = _body(device, address, 32 if family_of(address) == 4 else 64, UNCHECKED, OF_THE_LINK)
+    netlink.ask(NEW_ADDRESS, body, CREATE | REPLACE)
 
 
 def put_own_address(netlink: Netlink, device: int, address: int) -> None:

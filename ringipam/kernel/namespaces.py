@@ -13,6 +13,8 @@ from ringipam.kernel.shortage import process_directories
 
 NAMED = Path("/run/netns")
 """Where `ip netns` keeps namespaces."""
+OWN = Path("/proc/thread-self/ns/net")
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 CLONE_NEWNET = 0x40000000
 MNT_DETACH = 0x2
 NO_ID = 0xFFFFFFFF
@@ -31,6 +33,21 @@ def inside(namespace: str | Path, function: Callable[[], T]) -> T:
         return function()
 
     return in_thread(call)
+
+
+def netlink_in(descriptor: int) -> Netlink:
+    """Open a connection to the kernel in the namespace with this descriptor. Raises OSError."""
+
+    def call() -> Netlink:
+        _call("setns", descriptor, CLONE_NEWNET)
+        return Netlink()
+
+    return in_thread(call)
+
+
+def own_identity() -> str:
+    """Return a text that two threads share only if they are in one namespace of one machine. Raises OSError."""
+    return f"{BOOT_ID.read_text().strip()} {OWN.stat().st_ino}"
 
 
 def add_namespace(name: str) -> None:
@@ -63,7 +80,7 @@ def processes(namespace: str | Path) -> list[int]:
 
 def connected_namespaces(netlink: Netlink) -> Iterator[Path]:
     """Yield the namespaces to which an interface of this one leads, such as those of its containers."""
-    seen = {os.stat("/proc/thread-self/ns/net").st_ino}
+    seen = {OWN.stat().st_ino}
     running = (process / "ns/net" for process in process_directories())
     for path in (*NAMED.glob("*"), *running):
         with suppress(OSError), path.open("rb") as file:  # it has ended, or belongs to another user

@@ -22,6 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, Self, TypeVar
 
+from ringipam.forks import hide_from_children
 from ringipam.model.address import IPV4, family_of
 
 T = TypeVar("T")
@@ -107,6 +108,7 @@ class Changes(WithSocket):
     def __init__(self, groups: int, protocol: int = socket.NETLINK_ROUTE) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol)
         self._socket.bind((0, groups))
+        hide_from_children(self._socket)
 
     def any(self) -> bool:
         """Return whether something has changed since the last call."""

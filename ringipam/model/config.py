@@ -210,14 +210,14 @@ CONVERTERS: dict[str, Callable[[str, Any], object]] = {
 class Config:
     """The options of `ringipam launch`, with the same defaults. Raises RequestError if they are invalid.
 
-    Paths can be text, and addresses and networks can be objects of `ipaddress`. `open_node` ignores the options
-    that are marked "Daemon".
+    Paths can be text, and addresses and networks can be objects of `ipaddress`. The options marked "Whole host"
+    are for the daemon and `open_host`. `open_node` ignores them, and warns.
 
     :param iprange: The address ranges that the hosts share, as CIDRs. A host that joins a ring needs none.
     :param subnet: The default subnet of a request, which may be larger than a range. Default: the ranges of one family.
     :param name: This host's name, which must be unique in the ring. Default: the machine's short host name.
-    :param listen: HOST:PORT on which other hosts reach this one. Default: port 6783, with credentials on all
-        addresses, and without them on 127.0.0.1.
+    :param listen: HOST:PORT on which other hosts reach this one. Default: port 6783, with credentials on all addresses,
+        and without them on 127.0.0.1.
     :param advertise: The HOST:PORT that other hosts should dial, if it differs from `listen`, as behind NAT.
     :param data_dir: Where the ring and the leases are stored. Default: /var/lib/ringipam for root, and otherwise
         ~/.local/state/ringipam.
@@ -234,44 +234,47 @@ class Config:
     :param on_restart: How long a host waits after a start until another host confirms its data: `trust` 2 s, `verify`
         for ever.
     :param copies: How many other hosts have a copy of this host's leases.
-    :param voter: This host takes no virtual addresses, and only helps to decide where they are.
+    :param voter: Whole host: it takes no virtual addresses, and only helps to decide where they are.
     :param quarantine_s: How long a released address rests before it is issued again, if others are free.
-    :param reap_after_s: After a reboot, leases of CNI containers are kept this long for runtimes that ask again.
-    :param socket: Daemon: the unix socket of its API.
-    :param socket_mode: Daemon: the socket's mode, in octal. Default: 0600, or 0660 with `socket_group`.
-    :param socket_group: Daemon: a group whose members may use the socket.
-    :param http: Daemon: HOST:PORT to serve the API over TCP too. Other addresses than loopback need credentials.
-    :param http_token_file: Daemon: a file with the tokens that callers over TCP must show.
-    :param http_read_token_file: Daemon: a file with tokens that can only read.
-    :param http_shared_tokens: Daemon: callers over TCP need a token, and those of `ringipam token add` count too. It
-        implies `audit`.
-    :param audit: Daemon: record the requests to its API that could change something.
-    :param http_cert: Daemon: a certificate, with which it serves `http` over TLS.
-    :param http_key: Daemon: the private key of `http_cert`.
-    :param http_ca: Daemon: the authority that certifies callers over TCP. It differs from `ca`.
-    :param docker_plugin: Daemon: the socket of its IPAM driver for Docker, or `none`. Default: the usual place, if
+    :param reap_after_s: Whole host: after a reboot, leases of CNI containers are kept this long for runtimes that ask
+        again.
+    :param socket: Whole host: the unix socket of its API.
+    :param socket_mode: Whole host: the socket's mode, in octal. Default: 0600, or 0660 with `socket_group`.
+    :param socket_group: Whole host: a group whose members may use the socket.
+    :param http: Whole host: HOST:PORT to serve the API over TCP too. Other addresses than loopback need credentials.
+    :param http_token_file: Whole host: a file with the tokens that callers over TCP must show.
+    :param http_read_token_file: Whole host: a file with tokens that can only read.
+    :param http_shared_tokens: Whole host: callers over TCP need a token, and those of `ringipam token add` count too.
+        It implies `audit`.
+    :param audit: Whole host: record the requests to its API that could change something.
+    :param http_cert: Whole host: a certificate, with which it serves `http` over TLS.
+    :param http_key: Whole host: the private key of `http_cert`.
+    :param http_ca: Whole host: the authority that certifies callers over TCP. It differs from `ca`.
+    :param docker_plugin: Whole host: the socket of its IPAM driver for Docker, or `none`. Default: the usual place, if
         this host has Docker.
-    :param docker_api: Daemon: Docker's socket, or `none`. There it sees which addresses Docker no longer uses.
-    :param watch: Daemon: the API sockets of container engines, or `none`. A lease is released when its container is
+    :param docker_api: Whole host: Docker's socket, or `none`. There it sees which addresses Docker no longer uses.
+    :param watch: Whole host: the API sockets of container engines, or `none`. A lease is released when its container is
         gone. Default: those of Docker and Podman for root, and otherwise none.
-    :param dhcp: Daemon: `own` to run a DHCP server for machines, or the `dhcp-hostsdir` of a dnsmasq that runs.
-    :param routes: Daemon: how containers on other hosts are reached: `direct`, `export` or `off`. Default: `direct` if
-        it may change routes.
-    :param tunnels: If this host founds a ring, containers on different hosts reach each other through encrypted
-        tunnels. A host that joins follows its ring.
-    :param dns: Daemon: serve the names of containers by DNS.
-    :param dns_domain: Daemon: the domain of these names.
-    :param dns_listen: Daemon: ADDRESS or ADDRESS:PORT of its name server. An address of 169.254.0.0/16 is put on `lo`.
-    :param dns_upstream: Daemon: ADDRESS or ADDRESS:PORT of the name servers for all other names. Default: those that
-        the containers had before.
-    :param kubernetes_peers: Daemon: dial the InternalIP of Kubernetes' Nodes, on the port of `listen`. It needs `init`
-        with `seed=…` or `observer`.
-    :param kubernetes_remove_deleted: Daemon: remove the peers of deleted Nodes. This is your word that the machine of a
-        deleted Node is off for good.
-    :param kubernetes_account: Daemon: the directory with the `token` and `ca.crt` of the service account for these two.
-    :param log_format: Daemon: `text` or `json`.
-    :param cni_dir: Daemon: where the CNI program stores releases while it is down. Default: `cni` in `data_dir`.
-    :param commands: Daemon: command lines for the checks and hooks of groups, by name. They are not in the address
+    :param dhcp: Whole host: `own` to run a DHCP server for machines, or the `dhcp-hostsdir` of a dnsmasq that runs.
+    :param routes: Whole host: how containers on other hosts are reached: `direct`, `export` or `off`. Default: `direct`
+        if it may change routes.
+    :param tunnels: Whole host: if it founds a ring, containers on different hosts reach each other through encrypted
+        tunnels. A host that joins follows its ring. `open_node` founds such a ring too, but encrypts nothing itself.
+    :param dns: Whole host: serve the names of containers by DNS.
+    :param dns_domain: Whole host: the domain of these names.
+    :param dns_listen: Whole host: ADDRESS or ADDRESS:PORT of its name server. An address of 169.254.0.0/16 is put on
+        `lo`.
+    :param dns_upstream: Whole host: ADDRESS or ADDRESS:PORT of the name servers for all other names. Default: those
+        that the containers had before.
+    :param kubernetes_peers: Whole host: dial the InternalIP of Kubernetes' Nodes, on the port of `listen`. It needs
+        `init` with `seed=…` or `observer`.
+    :param kubernetes_remove_deleted: Whole host: remove the peers of deleted Nodes. This is your word that the machine
+        of a deleted Node is off for good.
+    :param kubernetes_account: Whole host: the directory with the `token` and `ca.crt` of the service account for these
+        two.
+    :param log_format: Only the daemon: `text` or `json`.
+    :param cni_dir: Whole host: where the CNI program stores releases while it is down. Default: `cni` in `data_dir`.
+    :param commands: Whole host: command lines for the checks and hooks of groups, by name. They are not in the address
         plan, as that is shared, and must not choose what runs on a host.
     """
 

@@ -1,4 +1,4 @@
-"""A lease as the users of the library see it.
+"""Leases and guests as the users of the library see them.
 
 Every lease is a `ringipam.model.lease.Lease`, which adds the helpers of the core. The library's methods are declared
 with the class here, so that editors offer only what programs need.
@@ -19,13 +19,15 @@ from ringipam.model.times import parse_time, time_text
 
 NO_LABELS: Mapping[str, str] = {}
 """Shared by all leases without labels, which saves memory."""
+GUEST_LEASES_MAX = 14
+"""So many numbers of leases fit into the alias of a guest's link."""
 
 
 class Lease(Struct, frozen=True, gc=False):
     """An address, or a whole block, held by one id."""
 
     lease: str
-    """The lease's number, which is never reused. Later leases have greater numbers."""
+    """The same as `number`, under its name in JSON."""
     id: str
     """The holder, named by the caller."""
     address: Address
@@ -48,6 +50,11 @@ class Lease(Struct, frozen=True, gc=False):
         @property
         def user_labels(self) -> dict[str, str]:
             """The labels without ringipam's own notes."""
+
+    @property
+    def number(self) -> str:
+        """The lease's number, which is never reused. Later leases have greater numbers."""
+        return self.lease
 
     @property
     def description(self) -> str:
@@ -108,6 +115,22 @@ class Lease(Struct, frozen=True, gc=False):
 
     def __dir__(self) -> list[str]:
         return [*dir(Lease), "user_labels"]
+
+
+class Guest(Struct, frozen=True):
+    """A guest that `connect_guest` has connected. The guest behind a tap configures itself with these settings."""
+
+    host_interface: str
+    """The name of the host's end of the veth, or of the tap."""
+    addresses: list[str]
+    """One for each lease, as `ADDRESS/32` or `ADDRESS/128`."""
+    gateways: list[str]
+    """One for each family: `169.254.1.1` and `fe80::1`. They are on the link, but in no subnet of the guest."""
+    mtu: int
+    name_servers: list[str]
+    """Those of the pool, or else this host's DNS server. Empty if neither is known."""
+    search_domain: str | None
+    """The cluster's domain, if this host's DNS server is among the name servers."""
 
 
 @lru_cache(maxsize=1024)

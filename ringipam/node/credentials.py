@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -10,6 +9,7 @@ from pathlib import Path
 import trio
 
 from ringipam.errors import RequestError
+from ringipam.log import get_logger
 from ringipam.model.config import Config
 from ringipam.node import tls
 from ringipam.node.clock import next_round_s
@@ -19,7 +19,7 @@ from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
 EXPIRY_WARNING = timedelta(days=30)
 """A certificate causes a warning in its last 30 days, or in the last third of its validity if that is shorter."""
 
-logger = logging.getLogger("ringipam")
+logger = get_logger()
 
 
 class Credentials:

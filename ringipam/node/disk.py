@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
@@ -11,6 +12,7 @@ import trio
 from ringipam.core import keys
 from ringipam.core.durable import Change, PutMeta, Stored
 from ringipam.errors import StoreError
+from ringipam.forks import keep_in_children
 from ringipam.model.config import Config
 from ringipam.node.clock import next_round_s
 from ringipam.node.environment import Environment
@@ -34,13 +36,16 @@ async def open_disk(config: Config, environment: Environment) -> AsyncIterator[D
         return environment.store_type.open(config.data_dir)
 
     store = await environment.in_thread(opened)
+    keep_in_children(store)
     writer = environment.writer_type(store)
+    process = os.getpid()
     try:
         yield Disk(store, writer)
     finally:
-        with trio.CancelScope(shield=True):
-            await environment.in_thread(writer.stop)
-            await environment.in_thread(store.close)
+        if os.getpid() == process:
+            with trio.CancelScope(shield=True):
+                await environment.in_thread(writer.stop)
+                await environment.in_thread(store.close)
 
 
 class Disk:
@@ -49,11 +54,14 @@ class Disk:
     def __init__(self, store: Store, writer: Writer) -> None:
         self._store = store
         self._writer = writer
+        self._process = os.getpid()
         self._token = trio.lowlevel.current_trio_token()
         self.slowness = Slowness()
 
     def commit_here(self, changes: tuple[Change, ...]) -> bool:
         """Commit in trio's thread if the disk is fast. Returns whether it did. Raises StoreError."""
+        if os.getpid() != self._process:  # a forked child has no writer either, so its commits never begin
+            return False
         self.slowness.begin()
         try:
             return self._writer.commit_here(changes)

@@ -30,6 +30,7 @@ from ringipam.core.events import (
 from ringipam.core.outbox import Outbox
 from ringipam.core.peer import Peer
 from ringipam.errors import NotReadyError, PeerError, RingIpamError, StoreError
+from ringipam.log import get_logger
 from ringipam.model.address import Cidr, Range
 from ringipam.model.plan import Pool
 from ringipam.node.clock import Clock
@@ -39,7 +40,7 @@ from ringipam.node.ratelimit import Log as LogTo
 from ringipam.node.transport import Transport
 from ringipam.node.watches import Watch
 
-logger = logging.getLogger("ringipam")
+logger = get_logger()
 LEVELS = logging.getLevelNamesMapping()
 FREQUENT = frozenset((Allocate, AllocateAll, ClaimAddress, Leases, Release))
 """These requests do not pay for the watches. The next message or timer shows what they have changed."""

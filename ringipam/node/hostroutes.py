@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from functools import cache
-from socket import if_indextoname
+from socket import getaddrinfo, if_indextoname
+from typing import TYPE_CHECKING, NamedTuple
 
 from ringipam.core.ring.intervals import difference
+from ringipam.errors import RequestError
 from ringipam.kernel.links import INSIDE, Link, links
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
-from ringipam.model.address import Cidr, Range, parse_cidr
-from ringipam.model.config import Config
+from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
+from ringipam.model.config import Config, parse_endpoint
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Pool
+
+if TYPE_CHECKING:
+    from ringipam.results import PeersDict, RingDict
 
 SHORTEST = {4: 8, 6: 16}
 """Routes to even larger networks are parts of a default route, as VPN clients set them."""
@@ -21,8 +27,15 @@ PRIVATE = tuple(map(parse_cidr, ("10.0.0.0/8", "172.16.0.0/12", "100.64.0.0/10",
 """RFC 1918, and RFC 6598."""
 
 
-def overlaps(config: Config, leases: Iterable[Lease] = ()) -> dict[str, Range]:
-    """Return a warning for each route that overlaps a range and is not excluded, with the common addresses.
+class Overlap(NamedTuple):
+    text: str
+    """The warning."""
+    common: Range
+    gateway: int | None
+
+
+def overlaps(config: Config, leases: Iterable[Lease] = ()) -> list[Overlap]:
+    """Return the routes that overlap a range and are not excluded.
 
     Routes to single hosts are ignored, and those without a gateway to a whole range or the default subnet, as they
     usually lead to containers. Routing daemons bring our own routes back from the other hosts. So those to the same
@@ -40,7 +53,7 @@ def overlaps(config: Config, leases: Iterable[Lease] = ()) -> dict[str, Range]:
             inner = _inner_bridges(links(netlink))
             ours = {route.destination for route in there if route.protocol == PROTOCOL}
             foreign = {
-                (route.destination, if_indextoname(route.device), route.gateway is None): None
+                (route.destination, if_indextoname(route.device), route.gateway): None
                 for route in there
                 if route.protocol != PROTOCOL
                 and not (route.is_learned and route.destination in ours)
@@ -50,12 +63,12 @@ def overlaps(config: Config, leases: Iterable[Lease] = ()) -> dict[str, Range]:
                 and not (config.routes == "export" and route.gateway is not None)
             }
     except OSError:
-        return {}
-    found = {}
+        return []
+    found = []
     for one in config.ranges:
-        for to, device, is_direct in foreign:
+        for to, device, gateway in foreign:
             common = one.range.intersect(to.range)
-            if common is None or (is_direct and to in (one, config.default_subnet)):
+            if common is None or (gateway is None and to in (one, config.default_subnet)):
                 continue
             if any(excluded.covers(common) for excluded in config.excluded):
                 continue
@@ -65,8 +78,30 @@ def overlaps(config: Config, leases: Iterable[Lease] = ()) -> dict[str, Range]:
                 text = f"{text}: if something uses addresses there, choose another --iprange{free}"
             else:
                 text = f"{text}: if that is not the containers' own network, keep its addresses out with --exclude"
-            found[text] = common
+            found.append(Overlap(text, common, gateway))
     return found
+
+
+def not_to_owners(found: Iterable[Overlap], ring: RingDict, peers: PeersDict) -> list[Overlap]:
+    """Leave out the routes to a member that owns addresses there, as a program with `open_node` sets them. Blocks."""
+    endpoints = {f"{peer['name']}.{peer['uid']}": peer["address"] for peer in peers["peers"]}
+    addresses = cache(lambda owner: _resolved(endpoints.get(owner, "")))
+    owned = [
+        (Range(parse_address(row["first"]), parse_address(row["last"]) + 1), row["owner"]) for row in ring["tokens"]
+    ]
+
+    def leads_to_owner(overlap: Overlap) -> bool:
+        owners = {owner for span, owner in owned if span.intersect(overlap.common)}
+        return overlap.gateway is not None and any(overlap.gateway in addresses(owner) for owner in owners)
+
+    return [overlap for overlap in found if not leads_to_owner(overlap)]
+
+
+def _resolved(endpoint: str) -> set[int]:
+    with suppress(OSError, UnicodeError, RequestError):
+        answers = getaddrinfo(parse_endpoint(endpoint)[0], None)
+        return {parse_address(str(answer[4][0]).partition("%")[0]) for answer in answers}
+    return set()
 
 
 def _inner_bridges(found: Collection[Link]) -> set[int]:

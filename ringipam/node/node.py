@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import logging
+import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from itertools import count
@@ -11,9 +11,10 @@ from typing import Any
 import trio
 from msgspec.structs import replace
 
+from ringipam.api import node as public
+from ringipam.api.families import WITH_OLD_FIELDS, with_old_fields
 from ringipam.api.guest import DescribeGuest, FindOffer, offer_nothing
 from ringipam.api.host import Farewell, LookAround
-from ringipam.api.legacy import WITH_OLD_FIELDS, DualStack
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import History, StatusReport
 from ringipam.core import keys
@@ -23,6 +24,7 @@ from ringipam.core.peer import Feature, Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import NotReadyError, RingIpamError, StoreError
+from ringipam.log import get_logger
 from ringipam.model.address import Cidr, Range
 from ringipam.model.config import Config, format_endpoint
 from ringipam.model.lease import Lease
@@ -32,7 +34,7 @@ from ringipam.node.credentials import Credentials
 from ringipam.node.disk import Disk, open_disk
 from ringipam.node.driver import Driver
 from ringipam.node.environment import Environment
-from ringipam.node.hostroutes import overlaps, unplanned
+from ringipam.node.hostroutes import not_to_owners, overlaps, unplanned
 from ringipam.node.identity import initial_changes, settings
 from ringipam.node.past import PastLeases
 from ringipam.node.ratelimit import Log, RateLimitedLog
@@ -46,9 +48,10 @@ RETRY_S_MIN = 0.5
 RETRY_S_MAX = 5.0
 FAREWELL_S = 1.0
 SHUTTING_DOWN = "this node is shutting down"
+FORKED = "this node runs in the parent process: a forked child can ask only a daemon or `open_host`, by a Client"
 DEFAULT_ENVIRONMENT = Environment()
 
-logger = logging.getLogger("ringipam")
+logger = get_logger()
 
 
 @asynccontextmanager
@@ -109,8 +112,8 @@ async def _running(node: Node, stored: Stored) -> AsyncIterator[Node]:
             nursery.cancel_scope.cancel()
 
 
-class Node(DualStack):
-    """A running node, created by `open_node`. Its methods may be called from any task of the same event loop."""
+class Node(public.Node):
+    """A running node, with what the daemon and its features need of it."""
 
     def __init__(
         self,
@@ -124,9 +127,9 @@ class Node(DualStack):
     ) -> None:
         self.config = config
         self.warning_sources: list[Callable[[], list[str]]] = [credentials.warnings]
-        """Functions that return warnings for `status`. They are called for each `status`."""
         self.find_offer: FindOffer = offer_nothing
         """Tells what this host knows of the network of a guest."""
+        self._process = os.getpid()
         self._disk = disk
         self._listeners = listeners
         self._credentials = credentials
@@ -156,7 +159,6 @@ class Node(DualStack):
 
     @property
     def listening(self) -> str:
-        """`HOST:PORT`, with the actual port if the configured port is 0."""
         return format_endpoint(*bound_to(self._listeners[0]))
 
     def watch(self, read: Callable[[Peer], object]) -> Watch:
@@ -166,7 +168,6 @@ class Node(DualStack):
 
     @property
     def ranges(self) -> tuple[Cidr, ...]:
-        """The ranges of the ring that are not retired, or those of the configuration while the disk fails."""
         return self._backend.ranges if isinstance(self._backend, Driver) else tuple(self.config.ranges)
 
     def may_hold(self, condition: Callable[[Peer], bool]) -> bool:
@@ -203,6 +204,8 @@ class Node(DualStack):
 
     async def ask(self, verb: Verb) -> Answer:
         """Return the answer once it is durable. Raises RingIpamError if the answer is an error."""
+        if os.getpid() != self._process:
+            raise NotReadyError(FORKED)
         if isinstance(verb, History):  # works even if the disk is full
             return await self._environment.in_thread(history, self.config.data_dir, verb.address)
         if isinstance(verb, DescribeGuest):
@@ -228,6 +231,10 @@ class Node(DualStack):
             return await self.answered(verb, answer)
         raise NotReadyError(SHUTTING_DOWN)
 
+    async def answered(self, verb: Verb, answer: Answer) -> Answer:
+        """Return an answer with the fields that it had in release 0.1."""
+        return await with_old_fields(verb, answer, self.config, self.leases)
+
     async def run(self, stored: Stored, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run one peer after another until cancelled, as a failed commit ends a peer (safety.md S14)."""
         async with trio.open_nursery() as nursery:
@@ -249,13 +256,14 @@ class Node(DualStack):
                 stored, pause_s = await self._recovered(view, pause_s)
 
     async def reconfigure(self, config: Config) -> None:
-        """Go on with another configuration of the same name, addresses and files. Waiting releases fail."""
         self.config = config
         if isinstance(self._backend, Driver):
             await self._backend.restart()
 
     async def close(self) -> None:
         """Refuse new requests, and wait until all decisions are durable and every caller has an answer."""
+        if os.getpid() != self._process:
+            return
         again, self._closing = self._closing, True
         self._replaced.set()
         if isinstance(driver := self._backend, Driver):  # a commit that fails meanwhile replaces the backend
@@ -349,8 +357,13 @@ class Node(DualStack):
         return self._backend.retired if isinstance(self._backend, Driver) else ()
 
     async def _check_routes(self, leases: Sequence[Lease], started: trio.Event) -> None:
-        warnings = await self._environment.in_thread(overlaps, self.config, leases, abandon_on_cancel=True)
+        found = await self._environment.in_thread(overlaps, self.config, leases, abandon_on_cancel=True)
         await started.wait()  # only the peer knows the retired ranges
+        if any(overlap.gateway for overlap in found):
+            with suppress(RingIpamError):
+                owners = await self.ring(), await self.peers()
+                found = await self._environment.in_thread(not_to_owners, found, *owners, abandon_on_cancel=True)
+        warnings = {overlap.text: overlap.common for overlap in found}
         self.warning_sources.append(lambda: unplanned(warnings, self._pools(), self._retired()))
         for text in unplanned(warnings, (), self._retired()):
             self._log.warning("%s", text)

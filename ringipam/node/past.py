@@ -16,6 +16,7 @@ from typing import BinaryIO
 import trio
 
 from ringipam.core.wire.leases import PastLease
+from ringipam.forks import hide_from_children
 from ringipam.model.address import address_text
 from ringipam.model.lease import Lease
 from ringipam.model.times import time_text
@@ -51,7 +52,8 @@ class PastLeases:
             self.close()
             self._directory.mkdir(mode=0o700, exist_ok=True)
             retention.delete_old(((path.stem.partition("T")[0], path) for path in self._newest_first()), now)
-            self._file, self._day = (self._directory / f"{now:%Y-%m-%dT%H%M%S}.tsv").open("ab"), day
+            self._file = hide_from_children((self._directory / f"{now:%Y-%m-%dT%H%M%S}.tsv").open("ab"))
+            self._day = day
         return self._file
 
     def close(self) -> None:

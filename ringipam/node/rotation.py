@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Generic, TypeVar
 
 from ringipam.errors import RingIpamError
+from ringipam.log import get_logger
 from ringipam.node.environment import InThread
 
 T = TypeVar("T")
@@ -15,7 +15,7 @@ T = TypeVar("T")
 CHECK_INTERVAL_S = 2.0
 """How often the files are checked. A change is loaded once two checks in a row see the same files."""
 
-logger = logging.getLogger("ringipam")
+logger = get_logger()
 
 
 class ReloadedFiles(Generic[T]):

@@ -15,7 +15,6 @@ from __future__ import annotations
 import codecs
 import hashlib
 import locale
-import logging
 import ssl
 from collections.abc import Iterator
 from contextlib import suppress
@@ -28,11 +27,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from ringipam.errors import RequestError, StoreError
+from ringipam.log import get_logger
 from ringipam.model import text
 from ringipam.model.config import Config
 from ringipam.node.store.files import replace_file
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 Contexts = tuple[ssl.SSLContext, ssl.SSLContext]
 """The contexts for accepted and for dialled connections."""

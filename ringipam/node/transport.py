@@ -14,6 +14,7 @@ import trio
 from ringipam.core.events import DialFailed
 from ringipam.core.wire.links import Message
 from ringipam.errors import PeerError, RequestError, RingIpamError
+from ringipam.forks import hide_from_children
 from ringipam.model.config import format_endpoint, parse_endpoint
 from ringipam.node.encrypted import Encrypted
 from ringipam.node.link import Deliver, Link
@@ -41,6 +42,7 @@ async def open_listeners(endpoint: str) -> list[trio.SocketListener]:
     except (OSError, ValueError) as error:  # ValueError: an invalid host name
         raise RequestError(f"cannot listen on {endpoint}: {_first_error_text(error)}") from None
     for listener in listeners:
+        hide_from_children(listener.socket)
         # This counts for both directions of each accepted connection.
         listener.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, SEGMENT_MAX)
     return listeners
@@ -121,6 +123,7 @@ class Transport:
                 self._log.warning("", f"cannot accept connections: {error.strerror}")
                 await trio.sleep(ACCEPT_PAUSE_S)
                 continue
+            hide_from_children(stream.socket)
             self._nursery.start_soon(self._serve, next(self._numbers), stream)
 
     async def _serve(self, number: int, stream: trio.SocketStream) -> None:
@@ -176,6 +179,7 @@ class Transport:
         except RingIpamError as error:
             self._deliver(DialFailed(address, error.message))
             return
+        hide_from_children(stream.socket)
         try:
             host = _remote_host(stream)
             tls = await self._secure(stream, server=False)

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection, Iterable, Sequence
 
 import trio
 
 from ringipam.kernel.addresses import addresses_behind_veths
 from ringipam.kernel.workers import in_worker
+from ringipam.log import get_logger
 from ringipam.model.lease import Lease
 from ringipam.runtimes.engine import addresses_in_containers
 from ringipam.runtimes.search import SharedSearch
 from ringipam.server.questions import leases_of, release
 from ringipam.server.routes import Asker
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class RuntimeLeases:

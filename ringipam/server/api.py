@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -18,6 +17,7 @@ from ringipam.api.request import Answer, Permission, Report, Verb, as_json
 from ringipam.api.views import ShowUsage
 from ringipam.errors import ForbiddenError, RequestError, RingIpamError
 from ringipam.kernel.shortage import SHORTAGES, refusal
+from ringipam.log import get_logger
 from ringipam.server import openapi, v1, weave
 from ringipam.server.callers import TRUSTED, Call, Caller, Hooks
 from ringipam.server.http import TEXT, Request, Response
@@ -38,7 +38,7 @@ UNAUTHORIZED = Response(
 ONLY_READS = "this token or session can only read: use a token of --http-token-file, or the daemon's unix socket"
 RANKS = {permission: rank for rank, permission in enumerate(get_args(Permission))}
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class ReadyReport(Report):

@@ -5,7 +5,6 @@ It uses non-blocking sockets and trio's low-level functions, which take half the
 
 from __future__ import annotations
 
-import logging
 import math
 import socket
 import ssl
@@ -20,7 +19,9 @@ from http import HTTPStatus
 
 import trio
 
+from ringipam.forks import hide_from_children
 from ringipam.kernel.shortage import SHORTAGES
+from ringipam.log import get_logger
 from ringipam.node.clock import next_round_s
 from ringipam.node.pending import source_of
 from ringipam.server.hangup import HangupWatch
@@ -44,7 +45,7 @@ Handler = Callable[[Request], Awaitable[Response]]
 _client: ContextVar[socket.socket | None] = ContextVar("client", default=None)
 """The connection that the current task serves."""
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 def caller_process() -> int:
@@ -190,7 +191,7 @@ async def _next_client(listener: socket.socket) -> tuple[socket.socket, str]:
             await trio.sleep(0.1)  # file descriptors or memory may be available again by then
         else:
             sock.setblocking(False)
-            return sock, source_of(source[0]) if source else ""
+            return hide_from_children(sock), source_of(source[0]) if source else ""
 
 
 def _reject(sock: socket.socket, endpoint: Endpoint, why: str) -> None:

@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ringipam.errors import RingIpamError, StoreError
+from ringipam.forks import hide_from_children
 from ringipam.model.config import parse_endpoint
 
 BACKLOG = 256
@@ -50,7 +51,7 @@ def _make_directory(path: Path, mode: int, group: int | None) -> None:
 
 
 def _bind(path: Path, mode: int, group: int | None) -> socket.socket:
-    sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    sock = hide_from_children(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
     try:
         # Set the mode before bind, so that others can never open the socket (unix(7), NOTES).
         os.fchmod(sock.fileno(), 0o600)
@@ -105,4 +106,4 @@ def tcp_listener(endpoint: str) -> socket.socket:
     except OSError as error:
         raise RingIpamError(f"cannot listen on {endpoint}: {os.strerror(error.errno or 0)}") from None
     listener.setblocking(False)
-    return listener
+    return hide_from_children(listener)

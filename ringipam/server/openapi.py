@@ -7,8 +7,8 @@ from typing import Annotated, Any
 
 from msgspec import UNSET, Meta, UnsetType, json
 
+from ringipam.api.families import add_old_fields
 from ringipam.api.leases import AllLeased, Leased, LeaseList, LeaseReport, LeasesReport
-from ringipam.api.legacy import add_old_fields
 from ringipam.api.request import Report, about, in_path
 from ringipam.server.routes import Route
 from ringipam.server.v1 import STATUS_OF_ERROR, refusal

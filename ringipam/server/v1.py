@@ -11,8 +11,8 @@ from urllib.parse import parse_qsl
 from msgspec import DecodeError, Struct, ValidationError, convert, json
 from msgspec.structs import asdict, fields
 
+from ringipam.api.families import of_family
 from ringipam.api.leases import AllLeased, Leased, LeaseList, Leases
-from ringipam.api.legacy import of_family
 from ringipam.api.request import OPERATIONS, Operation, Verb, as_json
 from ringipam.api.views import View
 from ringipam.errors import RequestError, RingIpamError

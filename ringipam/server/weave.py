@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 from collections.abc import Iterable
 from http import HTTPStatus
 
@@ -11,6 +10,7 @@ from ringipam.api.cluster import Prime, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Permission, as_json
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
+from ringipam.log import get_logger
 from ringipam.model.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX
 from ringipam.model.lease import (
@@ -38,7 +38,7 @@ STATUS = """\
   DefaultSubnet: {subnet}
 """
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 def text_response(status: int, text: str) -> Response:

@@ -41,7 +41,7 @@ def find() -> Iterator[Find]:
             ours = Route(parse_cidr(ECHOED), index_of(netlink, "eth0"), gateway)
             put_route(netlink, ours)
             put_route(netlink, ours._replace(protocol=BIRD, metric=32))
-        yield lambda config: inside(name, lambda: list(overlaps(config)))
+        yield lambda config: inside(name, lambda: [overlap.text for overlap in overlaps(config)])
     finally:
         remove_namespace(name)
 

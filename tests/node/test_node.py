@@ -22,11 +22,12 @@ from daemons import until_async
 import ringipam
 from ringipam import Config, Node, open_node
 from ringipam.core.durable import Change, Stored
-from ringipam.errors import FencedError, NotReadyError
-from ringipam.model.address import parse_cidr
+from ringipam.errors import FencedError, NotReadyError, RequestError
+from ringipam.model.address import Range, parse_cidr
 from ringipam.node import node as node_module
 from ringipam.node.disk import Disk
 from ringipam.node.environment import Environment
+from ringipam.node.hostroutes import Overlap
 from ringipam.node.store.store import Store
 from ringipam.server.questions import default_subnets, ranges
 
@@ -139,7 +140,7 @@ async def test_an_error_in_the_block_arrives_as_itself(tmp_path: Path) -> None:
 
 
 async def test_a_warning_of_this_host_stands_in_status(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_module, "overlaps", lambda *_: {"a route is in the way": (0, 1)})
+    monkeypatch.setattr(node_module, "overlaps", lambda *_: [Overlap("a route is in the way", Range(0, 1), None)])
     async with open_node(alone(tmp_path)) as node:
 
         async def warned() -> bool:
@@ -585,3 +586,27 @@ async def test_a_reload_does_not_begin_a_waiting_release_anew(tmp_path: Path, mo
             await second.reconfigure(replace(second.config, tags=("edge",)))
 
         assert (await first.allocate("user:ann")).lease == lease.lease
+
+
+@pytest.mark.feature("networks")
+async def test_a_node_issues_no_address_of_a_network_even_with_a_hand_written_tag(tmp_path: Path) -> None:
+    config = Config("10.32.0.0/16", data_dir=tmp_path, listen="127.0.0.1:0", tags=("ringipam.networks",))
+    async with open_node(config) as node:
+        await node.prime()
+        await node.create_network("red")
+
+        with pytest.raises(RequestError, match=r"for hosts with the tag ringipam\.networks"):
+            await node.allocate("guest", pool="red")
+
+
+async def test_a_reconcile_right_after_a_start_logs_why_it_keeps_old_leases(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO")
+    config = Config("10.32.0.0/16", data_dir=tmp_path, listen="127.0.0.1:0")
+    async with open_node(config, Environment(wall_s=lambda: time.time() - 3600)) as node:
+        lease = await node.allocate("gone")
+    async with open_node(config) as node:
+        assert await node.reconcile([]) == []
+        assert "reconcile keeps 1 lease, as this host has just started" in caplog.text
+        assert await node.reconcile([], older_than=0) == [lease]

@@ -4,6 +4,7 @@ import ast
 import dataclasses
 import inspect
 import json
+import pickle
 import pydoc
 import re
 import subprocess
@@ -47,6 +48,16 @@ async def own(ipam: ringipam.Node) -> None:{CALLS.replace("AWAIT", "await")}
 async def main() -> None:
     async with ringipam.open_node(config) as node:
         await own(node)
+        old: ringipam.DualStack = node
+        await node.connect_guest(await old.allocate("a"), tap=True)  # wrong
+    async with ringipam.open_host(config) as host:
+        await concurrent(host)
+        guest: ringipam.Guest = await host.connect_guest(await host.allocate_all("a", []), netns="a")
+    with ringipam.open_host(config, runtimes=True) as plain:
+        blocking(plain)
+        mtu: int = plain.connect_guest(plain.allocate("a"), pid=1, resolv_conf=config.data_dir).mtu
+        plain.disconnect_guest("a")  # wrong
+        text: str = plain.metrics() + plain.allocate("a").number
 """
 WRONG = {number for number, line in enumerate(PROGRAM.splitlines(), 1) if line.endswith("# wrong")}
 
@@ -72,7 +83,8 @@ def test_each_method_is_declared_with_its_parameters_and_a_docstring():
     for name, function in declared.items():
         assert ast.get_docstring(function), name
         names = {one.arg for one in ast.walk(function.args) if isinstance(one, ast.arg)}
-        for kind in (ringipam.Client, ringipam.AsyncClient, ringipam.Node):
+        of_node = () if name in ("connect_guest", "disconnect_guest", "metrics") else (ringipam.Node,)
+        for kind in (ringipam.Client, ringipam.AsyncClient, *of_node):
             assert {*inspect.signature(getattr(kind, name)).parameters} == names, (kind, name)
 
 
@@ -114,7 +126,26 @@ async def test_completions_of_a_lease_leave_out_the_helpers_of_the_core_which_go
 
     assert {name for name in dir(lease) if not name.startswith("_")} == {
         *("lease", "id", "address", "prefix_len", "subnet", "class_", "host", "since", "labels"),
-        *("user_labels", "description", "interface", "as_json", "from_json"),
+        *("number", "user_labels", "description", "interface", "as_json", "from_json"),
     }
     assert (lease.via, lease.span.size) == ("", 1)
     assert ringipam.Lease.from_json(lease.as_json()).address == lease.address
+    assert lease.number == lease.lease
+
+
+async def test_completions_of_a_node_leave_out_what_only_a_daemon_needs(tmp_path):
+    async with ringipam.open_node(ringipam.Config("10.32.0.0/24", data_dir=tmp_path, listen="127.0.0.1:0")) as node:
+        names = set(dir(node))
+
+    assert {"allocate", "release", "listening", "networks"} <= names
+    assert not names & {"run", "watch", "may_hold", "look_for_strays"}
+
+
+def test_todays_types_owe_nothing_to_the_old_names_which_still_lead_to_them():
+    kinds = (ringipam.Config, ringipam.Node, ringipam.Client, ringipam.AsyncClient)
+    config = ringipam.Config("10.32.0.0/24", iprange6="fd00:32::/64")
+    of_release_0_5 = pickle.dumps(config, 0).replace(b"ringipam.api.config", b"ringipam.api.legacy")
+
+    assert not [base for kind in kinds for base in kind.__mro__ if base.__module__ == "ringipam.api.legacy"]
+    assert pickle.loads(of_release_0_5) == config
+    assert issubclass(ringipam.Node, ringipam.DualStack)

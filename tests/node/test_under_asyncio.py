@@ -112,8 +112,8 @@ def test_a_node_that_fails_says_so_at_once(config, monkeypatch, caplog):
             with pytest.raises(NotReadyError, match=r"has failed.*ZeroDivisionError"):
                 await node.status()
 
-    monkeypatch.setattr(Node, "_check_routes", fail)
-    with pytest.RaisesGroup(ZeroDivisionError, flatten_subgroups=True):
+    monkeypatch.setattr("ringipam.node.node.Node._check_routes", fail)
+    with pytest.raises(ZeroDivisionError):
         asyncio.run(main())
 
 

@@ -68,7 +68,7 @@ def package(archive: Path) -> Path:
 def debian(directory: Path) -> Path:
     """A host with the oldest Debian that the package supports. It has no compiler."""
     system.bootstrap(directory / "base", "bookworm")
-    add_packages(directory / "base", "systemd", "python3-venv", "git")
+    add_packages(directory / "base", "systemd", "python3-venv", "git", "nftables", "iproute2", "iputils-ping")
     return directory / "base"
 
 
@@ -218,6 +218,31 @@ def test_the_wheel_leads_to_an_address(host_with_pip: Machine, index: str, wheel
 
     assert service(host, "ActiveState", "UnitFileState", "User") == ["active", "enabled", "ringipam"]
     assert is_in_range(address_by_cni(host, "c1"))
+
+
+@pytest.mark.feature("setup", "guests")
+def test_a_root_client_connects_a_guest_of_both_families_through_the_service(
+    host_with_pip: Machine, index: str, wheels: dict[str, Path], package: Path
+) -> None:
+    host = host_with_pip
+    host.run(f"/opt/ringipam/bin/pip install {index} {host.receive(wheels[this_architecture()])}")
+    host.run(f"rm /usr/local/bin/ringipam; apt-get install -y {host.receive(package)}; {SETUP} --iprange fd00:32::/64")
+    connect = """
+import ringipam
+with ringipam.Client() as client:
+    leases = client.allocate_all("web", ["10.32.0.0/12", "fd00:32::/64"])
+    client.connect_guest(leases, netns="web")
+    print(*(lease.address for lease in leases))
+"""
+
+    addresses = host.run(f"ip netns add web; /opt/ringipam/bin/python -c '{connect}'").split()
+
+    assert service(host, "ActiveState", "User") == ["active", "ringipam"]
+    assert len(addresses) == 2
+    for address in addresses:
+        assert " 1 received" in host.run(f"ping -c1 -w10 {address}")
+    assert "ringipam-6783-guests" in host.run("nft list tables")
+    assert "vethr" not in host.run("ringipam release web; ip link")
 
 
 @pytest.mark.feature("setup")

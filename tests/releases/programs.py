@@ -67,7 +67,7 @@ class Users:
             self.run(sys.executable, program)
 
     def run_container(self) -> None:
-        """Run the runtime of docs/integrating.md. Needs root."""
+        """Run the runtime that docs/integrating.md had up to release 0.5. Needs root."""
         runtime = str(self.release.source / "docs/examples/nsrun.py")
         shown = ("ip", "address", "show", "eth0")
         seen = self.run(*WITH_OWN_NAMESPACES, MOUNT, "sh", sys.executable, runtime, "web", *shown)

@@ -7,11 +7,14 @@ A lease must not end while its address is known to be in use: on an interface, b
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from math import ceil
 
 from ringipam.api.leases import Reconcile
+from ringipam.core.holders.book import ANY_LEASE
 from ringipam.core.holders.wording import instead_of_release
 from ringipam.core.part import Part
 from ringipam.errors import RequestError
+from ringipam.model.counts import count_text
 from ringipam.model.lease import (
     ACTIVE,
     CONTAINER,
@@ -33,7 +36,18 @@ class ReleaseRules(Part):
         # After a correction of the clock, the dates do not tell how old the leases are.
         knows_ages = self.effects.now >= self.effects.corrected_ms + verb.older_than_ms
         leases = self.leases.not_asked_after(self.effects.now - verb.older_than_ms)
-        return orphaned(leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
+        found = orphaned(leases, verb, self.effects.now + self.effects.behind_ms) if knows_ages else []
+        return [lease for lease in found if verb.only is None or lease.lease in verb.only]
+
+    def log_held_back(self, verb: Reconcile) -> None:
+        """Say why a `reconcile` right after a start keeps leases that look old enough (S39)."""
+        wait_ms = self.leases.asked_before.get(ANY_LEASE, 0) + verb.older_than_ms - self.effects.now
+        if wait_ms > 0 and (kept := orphaned(self.leases, verb, self.effects.now + self.effects.behind_ms)):
+            self.effects.log(
+                "info",
+                f"reconcile keeps {count_text(len(kept), 'lease')}, as this host has just started: repeat it in"
+                f" {ceil(wait_ms / 1000)} s, or give older_than=0 while no container is starting",
+            )
 
     def check_not_configured(self, lease: Lease) -> None:
         """Raise an error for a spare address that is on its interface, or is about to be.

@@ -74,7 +74,11 @@ class Releases(Part):
                 if matches(lease, verb):
                     check_not_attached(lease, self.shared.machines_with(lease.at))
             self._check_brought(verb)
-            self._lasting.release(request, verb)
+            if verb.dry_run:
+                meant = (lease for lease in self.register.of(verb.id) if matches(lease, verb))
+                self.effects.reply(request, LeaseList(tuple(meant)))
+            else:
+                self._lasting.release(request, verb)
             return
         if not (leases or rivals):
             raise no_such_lease(verb, may_come_back=self.holders.is_recovering() or not self.possession.complete())
@@ -84,13 +88,17 @@ class Releases(Part):
         for lease in leases:
             if lease.state:
                 self._rules.check_not_configured(lease)
+        if not verb.dry_run:
+            self._end(verb, leases, rivals)
+        self.effects.reply(request, LeaseList((*leases, *rivals)))
+
+    def _end(self, verb: Release, leases: list[Lease], rivals: list[Lease]) -> None:
         if verb.lease is not None:  # as the watcher does, and `reconcile` with a long list
             self.former.note_reconciled(leases)
         for rival in rivals:
             self.displaced.end(rival)
         for lease in leases:
             self.drop(lease)
-        self.effects.reply(request, LeaseList((*leases, *rivals)))
 
     def _without_kept_devices(self, leases: list[Lease], rivals: list[Lease]) -> tuple[list[Lease], list[Lease]]:
         """An id alone does not mean a device that this host keeps for another host of its former ring (S7)."""
@@ -127,6 +135,7 @@ class Releases(Part):
         """Release leases without a holder, in one step, so that no lease made meanwhile is released (S22)."""
         found = self._rules.without_holder(verb)
         if not verb.dry_run:
+            self._rules.log_held_back(verb)
             self.former.note_reconciled(found)
             for lease in found:
                 self.drop(lease)

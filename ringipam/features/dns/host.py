@@ -35,7 +35,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     async with AsyncExitStack() as stack:
         if host.config.dns:
             await stack.enter_async_context(_serving(host))
-        else:
+        elif host.is_service:
             close_kept()
         await stack.enter_async_context(running(partial(_name_containers, host)))
         yield
@@ -45,7 +45,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
 async def _serving(host: Host) -> AsyncIterator[None]:
     node, config = host.node, host.config
     domain, (address, port) = config.domain, config.dns_endpoint
-    with listening(address, port, host.table) as (udp, tcp):
+    with listening(address, port, host.table, is_service=host.is_service) as (udp, tcp):
         docker = DockerWatch(host)
         askers = Askers(config, host.table, docker)
         host.asker = precedence = Precedence(host.asker)

@@ -36,6 +36,7 @@ from ringipam.features.dns.wire import (
     read_question,
     with_brief_denial,
 )
+from ringipam.forks import hide_from_children
 from ringipam.host.upkeep import logger
 from ringipam.model.address import Cidr, address_text
 
@@ -184,7 +185,7 @@ class Server:
                     except OSError:  # too many open files
                         await trio.sleep(RETRY_S)
                     else:
-                        self._admit(connection, client[0], nursery)
+                        self._admit(hide_from_children(connection), client[0], nursery)
 
     def _admit(self, connection: socket.socket, sender: str, nursery: trio.Nursery) -> None:
         """If too many connections are open, the one that has been idle for longest makes room."""

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from ringipam.errors import RequestError
+from ringipam.forks import hide_from_children
 from ringipam.host.sdnotify import keep_sockets, take_sockets
 from ringipam.kernel.addresses import IP_FREEBIND, AddressTable, put_on_loopback
 from ringipam.model.address import parse_address, parse_cidr
@@ -30,11 +31,13 @@ def close_kept() -> None:
 
 
 @contextmanager
-def listening(host: str, port: int, table: AddressTable) -> Iterator[tuple[socket.socket, socket.socket]]:
-    """Yield the sockets for UDP and TCP. Raises RequestError."""
+def listening(
+    host: str, port: int, table: AddressTable, *, is_service: bool
+) -> Iterator[tuple[socket.socket, socket.socket]]:
+    """Yield the sockets for UDP and TCP. Only the daemon shares them with its service manager. Raises RequestError."""
     address, kept = parse_address(host), {}
     with ExitStack() as stack:
-        for one in map(stack.enter_context, take_sockets(KEPT_AS)):
+        for one in map(stack.enter_context, take_sockets(KEPT_AS) if is_service else ()):
             if one.getsockname()[:2] == (host, port):
                 kept[one.type] = one
             else:
@@ -56,12 +59,14 @@ def listening(host: str, port: int, table: AddressTable) -> Iterator[tuple[socke
             }.get(error.errno or 0, "run it as root, or with the capabilities CAP_NET_ADMIN and CAP_NET_BIND_SERVICE")
             where = format_endpoint(host, port)
             raise RequestError(f"cannot serve DNS at {where}: {error.strerror}; {advice}") from None
-        keep_sockets(KEPT_AS, (udp, tcp))
+        if is_service:
+            keep_sockets(KEPT_AS, (udp, tcp))
         yield udp, tcp
 
 
 def _bound(stack: ExitStack, host: str, port: int, kind: socket.SocketKind) -> socket.socket:
     opened = stack.enter_context(socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, kind))
+    hide_from_children(opened)
     opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
     opened.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, parse_address(host) in ADDED)
     opened.bind((host, port))

@@ -11,6 +11,7 @@ from pathlib import Path
 from shutil import disk_usage
 
 from ringipam.errors import StoreError
+from ringipam.forks import hidden_descriptor
 from ringipam.model.config import DATABASE
 from ringipam.node.store.files import replace_file, reporting, sync_directory
 
@@ -95,9 +96,10 @@ class Directory:
                 path.mkdir(mode=0o700, parents=True)
                 sync_directory(path.parent)
             if not existing or (path / LOCK).exists():
-                locks.callback(os.close, _locked(path, os.O_RDONLY if existing else os.O_CREAT | os.O_RDWR))
-            itself = os.open(path, os.O_RDONLY)
-            locks.callback(os.close, itself)
+                locks.enter_context(
+                    hidden_descriptor(_locked(path, os.O_RDONLY if existing else os.O_CREAT | os.O_RDWR))
+                )
+            itself = locks.enter_context(hidden_descriptor(os.open(path, os.O_RDONLY)))
             try:
                 fcntl.flock(itself, fcntl.LOCK_EX | fcntl.LOCK_NB)  # somebody may have deleted the file
             except BlockingIOError:
@@ -108,8 +110,6 @@ class Directory:
 
     def close(self) -> None:
         self._locks.close()
-        if self._sign is not None:
-            os.close(self._sign)
 
     def prepare(self) -> None:
         """Create an empty database file in a new directory.
@@ -134,6 +134,7 @@ class Directory:
             with suppress(OSError):  # the disk may be full
                 sign = self.path / sign_of(self.path)
                 self._sign = os.open(sign, os.O_CREAT | os.O_RDONLY, 0o600)
+                self._locks.enter_context(hidden_descriptor(self._sign))
                 sign.unlink()
         self._in_use = [(path, _identity(os.stat(path))) for path in (str(self.database), str(self.log))]
 

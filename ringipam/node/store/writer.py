@@ -43,7 +43,8 @@ IDLE_S = 0.5
 class Writer:
     """Runs jobs on the store one after another, in order.
 
-    `done` is called in the writer's thread and must not raise. All jobs are finished before the process ends.
+    `done` is called in the writer's thread and must not raise. All jobs are finished before the process ends, unless
+    the node's own thread is a daemon thread: such a node must not keep its program from ending.
     """
 
     def __init__(self, store: Store) -> None:
@@ -56,7 +57,7 @@ class Writer:
         self._quick = 0  # quick commits in a row, outside a pause
         self._stalled_s = -inf  # when the pause began
         self._pause_s = 0.0
-        self._thread = threading.Thread(target=self._work, name="ringipam-store", daemon=False)
+        self._thread = threading.Thread(target=self._work, name="ringipam-store")
         self._thread.start()
 
     def submit(self, changes: Sequence[Change], done: Callable[[StoreError | None], None]) -> None:

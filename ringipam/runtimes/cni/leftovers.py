@@ -8,7 +8,6 @@ when the container is gone.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable
 
 import trio
@@ -16,6 +15,7 @@ import trio
 from ringipam.api.leases import ClaimAddress
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.host.upkeep import answer_to
+from ringipam.log import get_logger
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
 from ringipam.model.lease import CONTAINER, TICKET, Lease
 from ringipam.model.plan import SETTLE_S, TRIES_PER_REQUEST
@@ -28,7 +28,7 @@ CLAIM_MS = 5_000
 ENDED = ASKED_FOR, TICKET
 """Labels that end with the released lease."""
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class Leftovers:

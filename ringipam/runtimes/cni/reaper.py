@@ -31,11 +31,10 @@ the lease by its number, requires that nothing in it has changed, and checks the
 
 from __future__ import annotations
 
-import logging
-
 import trio
 
 from ringipam.host.upkeep import going_on
+from ringipam.log import get_logger
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS, NETNS_ID, REAP_INTERVAL_S, SEEN_FROM
 from ringipam.model.lease import Lease, pod_of
 from ringipam.runtimes.cni.attachments import Attachments
@@ -43,7 +42,7 @@ from ringipam.runtimes.leases import AbandonedLeases
 
 CHECK_INTERVAL_S = REAP_INTERVAL_S
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class Reaper:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from http import HTTPStatus
@@ -11,6 +10,7 @@ import trio
 
 from ringipam.errors import RingIpamError
 from ringipam.host import Resolver
+from ringipam.log import get_logger
 from ringipam.model.config import Config
 from ringipam.runtimes.cni import reaper
 from ringipam.runtimes.cni.attachments import Attachments
@@ -27,7 +27,7 @@ from ringipam.server.routes import Arguments, Asker, Route
 PATH = "/v1/cni"
 MACHINE = Kernel()
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 def route(plugin: Plugin) -> Route:

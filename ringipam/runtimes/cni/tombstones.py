@@ -7,7 +7,6 @@ out nor removed blocks every ADD: it would be carried out later, and may concern
 
 from __future__ import annotations
 
-import logging
 import os
 import time
 from collections.abc import Awaitable, Callable
@@ -18,6 +17,7 @@ import trio
 
 from ringipam.errors import RingIpamError
 from ringipam.kernel.shortage import SHORTAGES
+from ringipam.log import get_logger
 from ringipam.node.clock import next_round_s
 from ringipam.node.store.files import read_file, sync_directory
 from ringipam.runtimes.cni.errors import IO_FAILURE, TRY_LATER, CniError, one_line
@@ -31,7 +31,7 @@ TICK_NS = 50_000_000
 AT_ONCE = 32
 """Number of releases that are made at the same time, so that they share commits."""
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class Tombstones:

@@ -6,7 +6,6 @@ The fields are those of moby's libnetwork/ipams/remote/api. Unknown fields are i
 from __future__ import annotations
 
 import json
-import logging
 from http import HTTPStatus
 from typing import Any
 
@@ -14,6 +13,7 @@ from msgspec import DecodeError, Struct, ValidationError, field
 from msgspec.json import decode
 
 from ringipam.errors import RequestError, RingIpamError
+from ringipam.log import get_logger
 from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.pools import GLOBAL, LOCAL, PoolRequest, Text
 from ringipam.server.http import Request, Response
@@ -30,7 +30,7 @@ FIXED_ANSWERS = {
 TO_GATEWAY = ("RequestAddressType", "com.docker.network.gateway")
 CONTAINER_NAME = "com.docker.network.endpoint.name"
 """An option that Docker sends after version 28."""
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class ReleasePoolRequest(Struct, rename="pascal"):

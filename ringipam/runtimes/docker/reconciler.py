@@ -9,7 +9,6 @@ plugin.
 
 from __future__ import annotations
 
-import logging
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -20,6 +19,7 @@ import trio
 
 from ringipam.core.unleased.gateways import ends_with_its_network
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
+from ringipam.log import get_logger
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.lease import Lease
 from ringipam.node.store.files import replace_file
@@ -47,7 +47,7 @@ LOOK_S = 10.0
 """How soon a look follows a release. It is shorter than the rest of a released address."""
 DISPUTED = "the gateway of a Docker network is leased to something else: %s"
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class Reconciler:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager
@@ -11,6 +10,7 @@ from pathlib import Path
 import trio
 
 from ringipam.errors import StoreError
+from ringipam.log import get_logger
 from ringipam.model.config import SYSTEM_SOCKET, Config
 from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.parents import DockerParents
@@ -30,7 +30,7 @@ Notices = Callable[[], list[str]]
 ENGINE_FILE = "docker-engine"
 """File in the data directory that names the engine whose containers have addresses from this host."""
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 @asynccontextmanager

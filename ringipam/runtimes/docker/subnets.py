@@ -5,7 +5,6 @@ Such a container cannot reach the network: the network's containers look for its
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable
 from contextlib import suppress
 
@@ -13,6 +12,7 @@ import trio
 
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.errors import RingIpamError
+from ringipam.log import get_logger
 from ringipam.model.address import Cidr
 from ringipam.model.lease import BLOCK, LeaseFilter
 from ringipam.node.clock import next_round_s
@@ -22,7 +22,7 @@ from ringipam.server.routes import Asker
 LOOK_S = 5.0
 """How often the plan is read while a network has named its subnet."""
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class NamedSubnets:

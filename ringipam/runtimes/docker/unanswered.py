@@ -10,7 +10,6 @@ reads a repetition late. If none comes, the next lease of the address stays, lik
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -18,9 +17,10 @@ from pathlib import Path
 import trio
 
 from ringipam.errors import RequestError
+from ringipam.log import get_logger
 from ringipam.model.address import address_text, parse_address
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 
 
 class UnansweredReleases:

@@ -8,7 +8,6 @@ until somebody releases them.
 from __future__ import annotations
 
 import json
-import logging
 from collections.abc import Collection, Iterable
 from itertools import chain
 from pathlib import Path
@@ -18,13 +17,14 @@ import trio
 from msgspec import DecodeError, Meta, Struct, field
 from msgspec.json import decode
 
+from ringipam.log import get_logger
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.engine import CONTAINER_ID
 
 FILE = "watched.json"
 RETRY_S = 5.0
 
-logger = logging.getLogger("ringipam")
+logger = get_logger()
 
 
 class _File(Struct):

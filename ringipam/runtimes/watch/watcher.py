@@ -14,7 +14,6 @@ list of containers. The rules:
 
 from __future__ import annotations
 
-import logging
 import re
 import time
 from collections.abc import AsyncIterator, Collection, Sequence
@@ -29,6 +28,7 @@ import trio
 from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, ClaimAddress, leased_in
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import InUseError, RingIpamError
+from ringipam.log import get_logger
 from ringipam.model.lease import CONTAINER, SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
 from ringipam.runtimes.engine import CONTAINER_ID, STOPPED, Engine, Identity, State, read_event
@@ -62,7 +62,7 @@ OTHER_DATA = (
     " addresses. Mount the engine's data. If the data is gone for good, release the addresses"
 )
 
-logger = logging.getLogger("ringipam")
+logger = get_logger()
 
 
 @asynccontextmanager

@@ -72,6 +72,7 @@ PERMISSIONS = {
     "allocate": """
         POST /v1/addresses/{address}/use
         POST /v1/cni
+        POST /v1/guests
         POST /v1/machines/{machine}/addresses
         POST /v1/machines/{machine}/floating
         POST /v1/names

@@ -1,0 +1,163 @@
+"""Puts a whole host together: a node, its features, its API and the runtimes.
+
+The daemon (daemon.py) and a host in a program (embedded.py) both run this. So nothing here touches what belongs to the
+process: signals, the garbage collector, limits, the log's format, standard output and the service manager.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
+from dataclasses import replace
+from functools import partial
+from itertools import starmap
+from pathlib import Path
+
+import trio
+
+from ringipam import features
+from ringipam.errors import RequestError
+from ringipam.host import Host, open_network
+from ringipam.host.journal import WINDOW_S, RecentLines
+from ringipam.host.upkeep import running
+from ringipam.kernel import advertisements
+from ringipam.kernel.routes import may_change_routes
+from ringipam.model.config import Config
+from ringipam.node.clock import next_round_s
+from ringipam.node.environment import Environment
+from ringipam.node.node import Node, open_node
+from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
+from ringipam.node.store.store import Store
+from ringipam.runtimes.cni.service import open_cni
+from ringipam.runtimes.docker.service import NONE, open_docker
+from ringipam.runtimes.names import ContainerNames
+from ringipam.runtimes.watch.watcher import open_watcher
+from ringipam.server import access
+from ringipam.server.routes import Asker, Route
+from ringipam.server.surface import serve_api
+from ringipam.server.v1 import daemon_view
+from ringipam.version import release
+
+
+class HostStore(Store):
+    """The store of a host that runs for a long time."""
+
+    @classmethod
+    def open(cls, directory: Path) -> Store:
+        store = super().open(directory)
+        store.reserve_log()
+        return store
+
+
+@asynccontextmanager
+async def open_assembly(
+    config: Config, environment: Environment, journal: RecentLines, *, is_service: bool, serves_cni: bool
+) -> AsyncIterator[Host]:
+    """Run a host during the block. `config` is the result of `for_this_host`. Errors come in groups."""
+    features.modules("requests")  # they add their routes
+    async with (
+        open_node(config, environment, features=features.rules()) as node,
+        open_network(node, journal.recent, is_service=is_service) as host,
+        _open_features(host),
+        open_watcher(host.asker, config.watched, config.data_dir) as watcher,
+        _open_cni(host) if serves_cni else nullcontext(()) as cni,
+        _open_api(config, host, watcher, cni),
+        open_docker(host.asker, config, host.surroundings.search_on) as docker_notices,
+    ):
+        node.warning_sources += [watcher.notices, docker_notices, partial(_router_warnings, node)]
+        async with running(partial(_tell_left_out, journal)):
+            yield host
+        for step in host.before_stop:
+            await step()
+        await node.close()  # while the API is open, so that waiting requests are answered
+
+
+def for_this_host(config: Config) -> Config:
+    """Return the configuration with what is decided for this host. Raises RequestError."""
+    config = _with_routes(config)
+    for module in features.modules("host"):
+        config = module.for_this_host(config) if hasattr(module, "for_this_host") else config
+    return config
+
+
+def _with_routes(config: Config) -> Config:
+    """Return the configuration with `routes` decided. Raises RequestError if this process cannot follow it."""
+    asks_for_routes = config.routes not in (None, "off")
+    needs = (
+        ("--dhcp", config.dhcp, "machines"),
+        ("--routes", asks_for_routes, "routes"),
+        ("--tunnels", config.tunnels, "routes"),
+        ("--dns", config.dns, "dns"),
+        ("--http-shared-tokens", config.http_shared_tokens, "tenants"),
+        ("--audit", config.audit, "tenants"),
+        ("--kubernetes-peers", config.kubernetes_peers, "nodes"),
+        ("--kubernetes-remove-deleted", config.kubernetes_remove_deleted, "nodes"),
+    )
+    for option, is_set, feature in needs:
+        if is_set and feature not in features.FEATURES:
+            raise RequestError(f"{option} needs the feature {feature}, which this build of ringipam does not have")
+    if config.routes != "off" and "routes" in features.FEATURES and may_change_routes():
+        return replace(config, routes=config.routes or "direct")
+    if asks_for_routes:
+        raise RequestError(
+            f"--routes {config.routes} needs the right to change routes: start the daemon as root, or with the"
+            " capability CAP_NET_ADMIN, or use --routes off"
+        )
+    return replace(config, routes="off")
+
+
+@asynccontextmanager
+async def _open_features(host: Host) -> AsyncIterator[None]:
+    names = ContainerNames(path for path in (host.config.docker_api, *host.config.watched) if path != NONE)
+    host.follow_containers = names.follow
+    host.warn_by(names.notices)
+    async with AsyncExitStack() as stack:
+        for module in features.modules("host"):
+            await stack.enter_async_context(module.open_host(host))
+        yield
+
+
+def _open_cni(host: Host) -> AbstractAsyncContextManager[Sequence[Route]]:
+    search_on = host.surroundings.search_on
+    return open_cni(host.config, host.asker, search_on=search_on, resolver=host.dns, warn_by=host.warn_by)
+
+
+@asynccontextmanager
+async def _open_api(config: Config, host: Host, asker: Asker, cni: Sequence[Route]) -> AsyncIterator[None]:
+    """Serve the API through `asker`. Credentials are read again when their files change."""
+    rotated = ReloadedFiles("the credentials of --http", access.files(config), lambda _: access.read_access(config))
+    host.warn_by(lambda: [*access.notice(config), *filter(None, [rotated.problem])])
+    async with (
+        serve_api(
+            asker,
+            config.socket,
+            config.http,
+            release(),
+            permissions=config.socket_permissions,
+            access=lambda: rotated.current,
+            more=(*cni, *starmap(daemon_view, host.views.items()), *host.routes),
+            hooks=host.api_hooks,
+        ),
+        running() as nursery,
+    ):
+        if access.files(config):
+            nursery.start_soon(_reload_credentials, rotated)
+        yield
+
+
+async def _reload_credentials(rotated: ReloadedFiles[access.Access]) -> None:
+    while True:
+        await trio.sleep_until(next_round_s(CHECK_INTERVAL_S))
+        await rotated.look(trio.to_thread.run_sync)
+
+
+def _router_warnings(node: Node) -> list[str]:
+    """Warn if containers cost this host its IPv6 default route. Only those with IPv6 switch its forwarding on."""
+    has_ipv6 = any(one.family == 6 for one in (*node.config.ranges, *node.ranges))
+    return advertisements.warnings() if has_ipv6 else []
+
+
+async def _tell_left_out(journal: RecentLines) -> None:
+    while True:
+        await trio.sleep_until(next_round_s(WINDOW_S))
+        journal.write_summaries()

@@ -1,0 +1,95 @@
+"""The methods of both clients for guests. The host admits a guest, and the caller's process wires it (wiring.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from os import PathLike
+from typing import TypeVar
+
+from msgspec import convert
+
+from ringipam.api.guest import AdmitGuest, AdmittedReport
+from ringipam.api.interface import Interface
+from ringipam.errors import NotFoundError, RequestError, RingIpamError
+from ringipam.model.public import Guest, Lease
+
+T = TypeVar("T")
+
+
+class GuestMethods(Interface):
+    async def _blocking(self, function: Callable[[], T]) -> T:
+        """Call a function that blocks, in the caller's network namespace. A client for event loops uses a thread."""
+        return function()
+
+    async def connect_guest(
+        self,
+        lease: Lease | Sequence[Lease],
+        *,
+        netns: str | PathLike[str] | None = None,
+        pid: int | None = None,
+        fd: int | None = None,
+        tap: bool = False,
+        interface: str = "eth0",
+        resolv_conf: str | PathLike[str] | None = None,
+    ) -> Guest:
+        """Give a guest an interface with the addresses of its leases, and connect it to the cluster and the outside.
+
+        Say where the guest is with one of `netns`, `pid`, `fd` and `tap`. The caller needs root, and must run in the
+        host's network namespace. A repeated call keeps the link, and adds what is missing. `release` and `reconcile`
+        remove the link.
+
+        Raises NotFoundError if a lease or the namespace is gone, and InUseError if a lease serves another guest or the
+        guest has such an interface already. A call that is refused leaves no new link.
+
+        >>> lease = host.allocate("web")
+        >>> guest = host.connect_guest(lease, netns="web")
+        >>> guest.addresses, guest.gateways
+        (['10.32.0.1/32'], ['169.254.1.1'])
+
+        :param lease: A lease of this host, or a list of leases that share the interface.
+        :param netns: The name or the path of the guest's network namespace.
+        :param pid: A process in that namespace.
+        :param fd: An open descriptor of that namespace.
+        :param tap: Create a tap for a virtual machine, which configures itself with the result.
+        :param interface: The name of the interface in the guest.
+        :param resolv_conf: Write the guest's name servers into this file. The path must have no symbolic link.
+        """
+        from ringipam.client import wiring  # here, as no command needs it
+
+        leases = wiring.leases_in(lease)
+        place = wiring.place_of(netns, pid, fd, tap, interface, resolv_conf)
+        admission = wiring.admission_of(leases)
+        admitted = await self._admit(admission)
+        guest, is_new = await self._blocking(partial(wiring.connect, leases, place, admitted))
+        try:
+            await self._admit(admission)  # a release that ran meanwhile may have missed the link
+        except RingIpamError as error:
+            if is_new or isinstance(error, NotFoundError):
+                await self.disconnect_guest(leases)
+            raise
+        return guest
+
+    async def _admit(self, admission: AdmitGuest) -> AdmittedReport:
+        try:
+            answer = await self.perform(AdmitGuest, leases=admission.leases, caller=admission.caller)
+            return convert(answer, AdmittedReport)
+        except NotFoundError as error:
+            if AdmitGuest.operation.paths[0] not in error.message:
+                raise
+        raise RequestError("this daemon cannot connect guests: upgrade it to release 0.6")
+
+    async def disconnect_guest(self, lease: Lease | Sequence[Lease]) -> None:
+        """Remove the link of a guest, with all its addresses. The leases stay. It does nothing if there is no link.
+
+        It needs root, and asks no daemon. So it also works while the host is down.
+
+        >>> lease = host.allocate("web")
+        >>> guest = host.connect_guest(lease, netns="web")
+        >>> host.disconnect_guest(lease)
+        >>> host.lookup("web") == [lease]
+        True
+        """
+        from ringipam.client import wiring
+
+        await self._blocking(partial(wiring.disconnect, wiring.leases_in(lease)))

@@ -1,0 +1,251 @@
+"""Wires a guest in the caller's process, as the service may not enter namespaces, make taps or write to /proc/sys.
+
+A call that is refused leaves no new link. A repeated call keeps the link, and adds what is missing.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from ringipam.api.guest import AdmitGuest, AdmittedReport
+from ringipam.errors import InUseError, NotFoundError, RequestError
+from ringipam.kernel import advertisements, guests
+from ringipam.kernel.guests import GuestLink
+from ringipam.kernel.links import NAME_BYTES_MAX, remove_link
+from ringipam.kernel.namespaces import NAMED, OWN, netlink_in, own_identity
+from ringipam.kernel.netlink import Netlink
+from ringipam.model.address import address_text
+from ringipam.model.arguments import as_flag, as_integer, as_path, as_text, wrong_type
+from ringipam.model.public import GUEST_LEASES_MAX, Guest, Lease
+
+FORWARDING = {4: Path("/proc/sys/net/ipv4/ip_forward"), 6: Path("/proc/sys/net/ipv6/conf/all/forwarding")}
+VANISH_S, LOOK_S = 1.0, 0.02
+"""The kernel removes the link of a namespace that has ended a moment later. A new guest with its lease waits for it."""
+
+
+class Place(NamedTuple):
+    """Where a guest is."""
+
+    namespace: Path | None
+    """None for a tap."""
+    interface: str
+    resolv_conf: Path | None
+
+
+def place_of(netns: object, pid: object, fd: object, tap: object, interface: object, resolv_conf: object) -> Place:
+    """Check the arguments of `connect_guest`. Raises RequestError."""
+    namespaces: list[Path | None] = []
+    if netns is not None:
+        path = as_path("netns", netns)
+        namespaces.append(path if len(path.parts) > 1 else NAMED / path)
+    if pid is not None:
+        namespaces.append(Path(f"/proc/{as_integer('pid', pid)}/ns/net"))
+    if fd is not None:
+        namespaces.append(Path(f"/proc/self/fd/{as_integer('fd', fd)}"))
+    if as_flag("tap", tap):
+        namespaces.append(None)
+    if len(namespaces) != 1:
+        raise RequestError("say where the guest is, with exactly one of netns=, pid=, fd= and tap=True")
+    file = None if resolv_conf is None else as_path("resolv_conf", resolv_conf)
+    return Place(namespaces[0], _check_interface(as_text("interface", interface)), file)
+
+
+def leases_in(given: object) -> list[Lease]:
+    """Check the first argument of `connect_guest` and `disconnect_guest`. Raises RequestError."""
+    leases = list(given) if isinstance(given, list | tuple) else [given]
+    checked = {lease.number: lease for lease in leases if isinstance(lease, Lease)}
+    if not all(isinstance(lease, Lease) for lease in leases):
+        raise wrong_type("lease", "a Lease, or a list of them", given)
+    return list(checked.values())
+
+
+def admission_of(leases: Sequence[Lease]) -> AdmitGuest:
+    with _refusing("connect the guest"):
+        return AdmitGuest({lease.number: lease.id for lease in leases}, own_identity())
+
+
+def _check_interface(name: str) -> str:
+    is_plain = name.isascii() and name.isprintable() and not set(name) & set("/: %")
+    if not is_plain or name in (".", "..") or not 0 < len(name) <= NAME_BYTES_MAX:
+        raise RequestError(f"interface is a name such as eth0, of up to {NAME_BYTES_MAX} characters: not {name[:40]!r}")
+    return name
+
+
+def connect(leases: Sequence[Lease], place: Place, admitted: AdmittedReport) -> tuple[Guest, bool]:
+    """Give a guest its link, addresses and routes. Also returns whether the link is new. Raises RequestError."""
+    families = list(dict.fromkeys(lease.address.version for lease in leases))
+    with _refusing("connect the guest"), ExitStack() as stack:
+        host = stack.enter_context(Netlink())
+        namespace = None if place.namespace is None else stack.enter_context(_entered(place.namespace))
+        link = _existing_link(host, leases, namespace, place.interface)
+        _switch_forwarding_on(families)
+        is_new = link is None
+        link = link or _new_link(host, guests.name_for(leases[0]), namespace, place.interface)
+        try:
+            guests.set_up_host_end(host, link, leases, admitted.mtu)
+            _check_routed(host, link, leases)
+            if namespace is not None:
+                guest_end = _must_exist(namespace.netlink, place.interface)
+                guests.set_up_guest_end(namespace.netlink, guest_end, leases, admitted.mtu)
+            if place.resolv_conf is not None:
+                _write_resolv_conf(place.resolv_conf, admitted)
+        except BaseException:
+            if is_new:
+                remove_link(host, link.number)
+            raise
+    guest = Guest(
+        host_interface=link.name,
+        addresses=[f"{lease.address}/{lease.address.max_prefixlen}" for lease in leases],
+        gateways=[address_text(guests.GATEWAYS[family]) for family in families],
+        mtu=admitted.mtu,
+        name_servers=admitted.name_servers,
+        search_domain=admitted.search_domain,
+    )
+    return guest, is_new
+
+
+def disconnect(leases: Sequence[Lease]) -> None:
+    """Remove the links that serve these leases. Blocks, and raises RequestError."""
+    with _refusing("disconnect the guest"), Netlink() as host:
+        guests.disconnect(host, leases)
+
+
+@contextmanager
+def _refusing(what: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        where = f"{error.filename}: " if error.filename else ""
+        advice = "; that needs root" if isinstance(error, PermissionError) else ""
+        raise RequestError(f"cannot {what}: {where}{error.strerror or error}{advice}") from None
+
+
+class _Namespace(NamedTuple):
+    descriptor: int
+    netlink: Netlink
+
+
+@contextmanager
+def _entered(path: Path) -> Iterator[_Namespace]:
+    with ExitStack() as stack:
+        try:
+            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+            stack.callback(os.close, descriptor)
+            if os.path.samestat(os.fstat(descriptor), OWN.stat()):
+                raise RequestError(f"{path} is the host's own network namespace: give the guest one of its own")
+            netlink = stack.enter_context(netlink_in(descriptor))
+        except FileNotFoundError:
+            raise NotFoundError(f"there is no network namespace {path}: create it, or start the guest, first") from None
+        except OSError as error:
+            if error.errno not in (errno.EINVAL, errno.ENXIO):
+                raise
+            raise RequestError(f"{path} is not a network namespace") from None
+        yield _Namespace(descriptor, netlink)
+
+
+def _existing_link(
+    host: Netlink, leases: Sequence[Lease], namespace: _Namespace | None, interface: str
+) -> GuestLink | None:
+    """Return the link that an earlier call has made for this guest. Raises InUseError if a lease serves another one."""
+    end_s = time.monotonic() + VANISH_S
+    while True:
+        found = {lease.interface: link for lease in leases if (link := guests.link_of(host, lease))}
+        foreign = {address: link for address, link in found.items() if not _leads_to(link, namespace, interface)}
+        if not foreign:
+            break
+        if time.monotonic() >= end_s:
+            address, link = foreign.popitem()
+            raise InUseError(
+                f"{address} is connected to another guest or interface, by {link.name}: first call disconnect_guest"
+            )
+        time.sleep(LOOK_S)
+    existing = {link.name: link for link in found.values()}
+    if len(existing) > 1:
+        raise InUseError(f"these leases are on different links, {' and '.join(existing)}: first call disconnect_guest")
+    for link in existing.values():
+        if len({*link.leases, *(lease.lease for lease in leases)}) > GUEST_LEASES_MAX:
+            raise RequestError(f"an interface has at most {GUEST_LEASES_MAX} leases")
+    return next(iter(existing.values()), None)
+
+
+def _leads_to(link: GuestLink, namespace: _Namespace | None, interface: str) -> bool:
+    if namespace is None:
+        return link.kind == "tun"
+    guest_end = guests.link_named(namespace.netlink, interface)
+    return guest_end is not None and (guest_end.number, guest_end.peer) == (link.peer, link.number)
+
+
+def _new_link(host: Netlink, name: str, namespace: _Namespace | None, interface: str) -> GuestLink:
+    if namespace is None:
+        guests.add_tap(name)
+    elif guests.link_named(namespace.netlink, interface):
+        raise InUseError(f"the guest has an interface {interface} already: choose another name with interface=")
+    else:
+        guests.add_veth(host, name, interface, namespace.descriptor)
+    return _must_exist(host, name)
+
+
+def _must_exist(netlink: Netlink, name: str) -> GuestLink:
+    link = guests.link_named(netlink, name)
+    if link is None:
+        raise NotFoundError(f"the interface {name} has gone: the guest has ended, or its lease was released")
+    return link
+
+
+def _check_routed(host: Netlink, link: GuestLink, leases: Sequence[Lease]) -> None:
+    """The kernel takes only one host route to an address, so of two concurrent calls only one passes."""
+    for lease in leases:
+        other = guests.link_towards(host, lease)
+        if other is not None and other.number != link.number:
+            raise InUseError(f"this host already routes {lease.address} to {other.name}: remove that route first")
+
+
+def _switch_forwarding_on(families: Sequence[int]) -> None:
+    missing = [family for family in families if FORWARDING[family].read_text().strip() == "0"]
+    if 6 in missing and advertisements.endangered():
+        raise RequestError(advertisements.warnings()[0])
+    for family in missing:
+        FORWARDING[family].write_text("1")
+
+
+def _write_resolv_conf(path: Path, admitted: AdmittedReport) -> None:
+    """Write in place, as the guest may have mounted the file. Without name servers, its content stays."""
+    lines = [f"nameserver {server}\n" for server in admitted.name_servers]
+    if admitted.search_domain:
+        lines.append(f"search {admitted.search_domain}\n")
+    with open(_opened_without_links(path), "w") as file:
+        if lines:
+            file.truncate()
+            file.writelines(lines)
+
+
+def _opened_without_links(path: Path) -> int:
+    """Open a regular file for writing. A guest's image could have a symbolic link that leads to the host's files."""
+    with ExitStack() as stack:
+        directory = None
+        for part in path.parent.parts:
+            _refuse_link(path, part, directory)
+            directory = os.open(part, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=directory)
+            stack.callback(os.close, directory)
+        _refuse_link(path, path.name, directory)
+        flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+        with suppress(FileExistsError):
+            created = os.open(path.name, flags | os.O_CREAT | os.O_EXCL, dir_fd=directory)
+            os.fchmod(created, 0o644)  # every user of the guest reads it, whatever the caller's umask is
+            return created
+        if not stat.S_ISREG(os.lstat(path.name, dir_fd=directory).st_mode):
+            raise RequestError(f"resolv_conf is a file, and {path} is none")
+        return os.open(path.name, flags, dir_fd=directory)
+
+
+def _refuse_link(path: Path, part: str, directory: int | None) -> None:
+    with suppress(FileNotFoundError):
+        if stat.S_ISLNK(os.lstat(part, dir_fd=directory).st_mode):
+            raise RequestError(f"{part} in resolv_conf={path} is a symbolic link: give a path without one")

@@ -1,0 +1,190 @@
+"""The links of guests: one veth or tap for each guest, with a host route to each of its addresses.
+
+The kernel is the only record. The host's end is named after the guest's first lease, and its alias lists all leases
+of the guest. So a link is found by a lease's number, or by the route to its address together with the alias. A link
+that serves a later lease of the same address, or belongs to another program, is never found.
+
+Every guest has the same two gateways, which are link-local and need no lease. Each function raises OSError.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import re
+import socket
+import struct
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+from ringipam.kernel import addresses, links, routes
+from ringipam.kernel.netlink import (
+    CREATE,
+    EXCLUSIVE,
+    Netlink,
+    attribute,
+    attributes,
+    family_number,
+    ignoring,
+    number_in,
+    pack_address,
+)
+from ringipam.model.address import Cidr, family_of, number_of, parse_address, parse_cidr
+from ringipam.model.public import Lease
+
+PREFIX = "vethr"
+"""The rules of the firewall match `veth+`, so taps have this prefix too."""
+NUMBER_LENGTH = links.NAME_BYTES_MAX - len(PREFIX)
+NAME = re.compile(rf"{PREFIX}[0-9A-Z]{{{NUMBER_LENGTH}}}")
+GROUP = 0x72696E67
+"""The group of all links of guests, by which rules select them. It is "ring" in ASCII."""
+DOOMED = GROUP + 1
+"""The group of the links that are about to be deleted."""
+PROTOCOL = 203
+"""Marks the routes to guests: `ip route show proto 203`."""
+GATEWAYS = {4: parse_address("169.254.1.1"), 6: parse_address("fe80::1")}
+BITS = {4: 32, 6: 128}
+EVERYWHERE = {4: parse_cidr("0.0.0.0/0"), 6: Cidr(0, 0)}
+
+ALIAS, GROUP_ATTRIBUTE, NAMESPACE_DESCRIPTOR = 20, 27, 28
+DATA, PEER = 2, 1
+"""The attribute in `links.INFO` for the settings of a kind, and that of a veth's other end."""
+ON_LINK = 0x4
+"""The flag of a route whose gateway is in no subnet of its interface."""
+TUNSETIFF, TUNSETPERSIST = 0x400454CA, 0x400454CB
+TAP_WITHOUT_HEADERS = 0x0002 | 0x1000
+
+
+class GuestLink(NamedTuple):
+    """One end of the link of a guest."""
+
+    number: int
+    name: str
+    kind: str
+    """`veth`, or `tun` for a tap."""
+    peer: int
+    """The number that the other end of a veth has in its namespace."""
+    leases: list[str]
+
+
+def name_for(lease: Lease) -> str:
+    """The last characters of a lease's number are random. The first ones are the time."""
+    return PREFIX + lease.lease[-NUMBER_LENGTH:]
+
+
+def has_any() -> bool:
+    """Return whether this host has the link of a guest."""
+    return any(NAME.fullmatch(name) for _, name in socket.if_nameindex())
+
+
+def link_of(netlink: Netlink, lease: Lease) -> GuestLink | None:
+    """Return the host's end of the link that serves a lease."""
+    if named := link_named(netlink, name_for(lease)):
+        return named
+    routed = link_towards(netlink, lease)
+    if routed and NAME.fullmatch(routed.name) and lease.lease in routed.leases:
+        return routed
+    return None
+
+
+def link_towards(netlink: Netlink, lease: Lease) -> GuestLink | None:
+    """Return the link of any program to which a host route of this address leads."""
+    address = number_of(lease.address)
+    way = routes.way_to(netlink, address) if routes.has_host_route(netlink, address) else None
+    return None if way is None else _link(netlink, way.device)
+
+
+def link_named(netlink: Netlink, name: str) -> GuestLink | None:
+    with ignoring(errno.ENODEV):
+        return _link(netlink, links.index_of(netlink, name))
+    return None
+
+
+def _link(netlink: Netlink, number: int) -> GuestLink | None:
+    with ignoring(errno.ENODEV):
+        (entry,) = netlink.ask(links.GET_LINK, links.HEAD.pack(0, 0, number, 0, 0))
+        told = attributes(entry, links.HEAD.size)
+        kind = attributes(told.get(links.INFO, b""), 0).get(links.KIND, b"")
+        leases = _text(told.get(ALIAS, b"")).split()
+        return GuestLink(number, _text(told[links.NAME]), _text(kind), number_in(told, links.PARENT), leases)
+    return None
+
+
+def _text(value: bytes) -> str:
+    return value.rstrip(b"\0").decode(errors="replace")
+
+
+def _named(name: str) -> bytes:
+    return bytes(links.HEAD.size) + attribute(links.NAME, name.encode() + b"\0")
+
+
+def add_veth(netlink: Netlink, name: str, peer: str, namespace: int) -> None:
+    """Create a veth whose other end is in the namespace with this descriptor."""
+    other_end = _named(peer) + attribute(NAMESPACE_DESCRIPTOR, namespace)
+    info = attribute(links.KIND, b"veth") + attribute(DATA, attribute(PEER, other_end))
+    netlink.ask(links.NEW_LINK, _named(name) + attribute(links.INFO, info), CREATE | EXCLUSIVE)
+
+
+def add_tap(name: str) -> None:
+    """Create a tap that stays when no program has it open."""
+    with open("/dev/net/tun", "r+b", buffering=0) as device:
+        fcntl.ioctl(device, TUNSETIFF, struct.pack("=16sH22x", name.encode(), TAP_WITHOUT_HEADERS))
+        fcntl.ioctl(device, TUNSETPERSIST, 1)
+
+
+def set_up_host_end(netlink: Netlink, link: GuestLink, leases: Collection[Lease], mtu: int) -> None:
+    """Add what is missing. The link is marked before it is up, so that the rules for guests see its first packet."""
+    numbers = dict.fromkeys([*link.leases, *(lease.lease for lease in leases)])
+    marks = attribute(ALIAS, " ".join(numbers).encode()) + attribute(GROUP_ATTRIBUTE, GROUP)
+    netlink.ask(links.NEW_LINK, links.HEAD.pack(0, 0, link.number, 0, 0) + marks)
+    links.bring_up(netlink, link.number, mtu)
+    for family in {lease.address.version for lease in leases}:
+        addresses.put_link_local(netlink, link.number, GATEWAYS[family])
+    for lease in leases:
+        address = number_of(lease.address)
+        _add_route(netlink, Cidr(address, BITS[family_of(address)]), link.number)
+
+
+def set_up_guest_end(netlink: Netlink, link: GuestLink, leases: Iterable[Lease], mtu: int) -> None:
+    """Add what is missing. A guest with several addresses sends to the subnet of each one from that address."""
+    netlink.ask(links.NEW_LINK, links.HEAD.pack(0, 0, addresses.LOOPBACK, links.UP, links.UP))
+    links.bring_up(netlink, link.number, mtu)
+    for lease in leases:
+        address = number_of(lease.address)
+        addresses.put_own_address(netlink, link.number, address)
+        for destination in (parse_cidr(str(lease.subnet)), EVERYWHERE[lease.address.version]):
+            _add_route(netlink, destination, link.number, source=address)
+
+
+def _add_route(netlink: Netlink, destination: Cidr, device: int, source: int | None = None) -> None:
+    """Add a route, unless there is one to this destination. With `source`, it leads through the gateway."""
+    start = destination.start
+    body = attribute(routes.DESTINATION, pack_address(start)) + attribute(routes.DEVICE, device)
+    if source is None:
+        scope = routes.LINK
+        flags = 0
+    else:
+        scope = 0
+        flags = ON_LINK if destination.family == 4 else 0
+        body += attribute(routes.GATEWAY, pack_address(GATEWAYS[destination.family]))
+        body += attribute(routes.SOURCE, pack_address(source))
+    head = routes.HEAD.pack(
+        family_number(start), destination.prefix_len, 0, 0, routes.MAIN, PROTOCOL, scope, routes.UNICAST, flags
+    )
+    with ignoring(errno.EEXIST):
+        netlink.ask(routes.NEW_ROUTE, head + body, CREATE | EXCLUSIVE)
+
+
+def disconnect(netlink: Netlink, leases: Iterable[Lease]) -> None:
+    """Delete the links that serve these leases.
+
+    The kernel waits for all processors after each deletion. So the links are deleted as one group.
+    """
+    doomed = {link.number for lease in leases if (link := link_of(netlink, lease))}
+    for number in doomed:
+        down = links.HEAD.pack(0, 0, number, 0, links.UP)
+        with ignoring(errno.ENODEV):  # its namespace has ended
+            netlink.ask(links.NEW_LINK, down + attribute(GROUP_ATTRIBUTE, DOOMED))
+    if doomed:
+        with ignoring(errno.ENODEV):  # another caller has deleted the group
+            netlink.ask(links.DELETE_LINK, bytes(links.HEAD.size) + attribute(GROUP_ATTRIBUTE, DOOMED))
