@@ -107,6 +107,18 @@ class Host(Client):
         timeout_s = daemon._timeout_of(timeout)
         return each(Events(daemon.perform, sleep, after, follow, interval, timeout_s, lambda: site.now_ms / 1_000))
 
+    def connect_guest(self, *arguments: object, **keywords: object) -> NoReturn:
+        """Raise RequestError. The kernel of the machine that runs the test stays as it is."""
+        raise _needs_real_host("connect_guest")
+
+    def disconnect_guest(self, *arguments: object, **keywords: object) -> NoReturn:
+        """Raise RequestError, like `connect_guest`."""
+        raise _needs_real_host("disconnect_guest")
+
+    def metrics(self) -> NoReturn:
+        """Raise RequestError, as only the HTTP server of a daemon has metrics."""
+        raise _needs_real_host("metrics")
+
     def crash(self) -> None:
         """Kill the daemon. Requests raise DaemonUnreachableError until `restart`."""
         self._site.world.crash(self.name)

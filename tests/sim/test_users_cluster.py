@@ -294,8 +294,25 @@ def test_waiting_for_an_event_that_never_comes_ends_with_an_error() -> None:
         list(Cluster(1)["host1"].events())
 
 
+NEED_A_REAL_HOST = {
+    "connect_guest": lambda host, lease: host.connect_guest(lease, netns="web"),
+    "disconnect_guest": lambda host, lease: host.disconnect_guest(lease),
+    "metrics": lambda host, lease: host.metrics(),
+    "routes": lambda host, lease: host.routes(),
+    "tunnels": lambda host, lease: host.tunnels(),
+    "history": lambda host, lease: host.history(lease.address),
+    "audit": lambda host, lease: host.audit(),
+    "add_token": lambda host, lease: host.add_token("ci", "read"),
+}
+
+
 @pytest.mark.feature("routes", "tenants")
-@pytest.mark.parametrize("method", ["routes", "tunnels", "audit"])
+@pytest.mark.parametrize("method", NEED_A_REAL_HOST)
 def test_what_needs_a_real_host_raises_one_clear_error(method: str) -> None:
+    host = Cluster(1)["host1"]
+    lease = host.allocate("web")
+
     with pytest.raises(RequestError, match=f"a simulated host has no `{method}`, which needs the kernel"):
-        getattr(Cluster(1)["host1"], method)()
+        NEED_A_REAL_HOST[method](host, lease)
+
+    assert host.release(lease) == [lease]
