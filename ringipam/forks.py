@@ -21,11 +21,17 @@ class HasDescriptor(Protocol):
     def fileno(self) -> int: ...
 
 
+class KnowsForks(Protocol):
+    def _forked(self) -> None:
+        """Called in a forked child, before the descriptors are replaced."""
+
+
 D = TypeVar("D", bound=HasDescriptor)
 
 _hidden: WeakSet[HasDescriptor] = WeakSet()
 _hidden_numbers: set[int] = set()
 _kept: WeakSet[object] = WeakSet()
+_told: WeakSet[KnowsForks] = WeakSet()
 
 
 def hide_from_children(opened: D) -> D:
@@ -50,7 +56,14 @@ def keep_in_children(owner: object) -> None:
     _kept.add(owner)
 
 
+def tell_of_forks(listener: KnowsForks) -> None:
+    """For a hot path, which then needs no check of its own."""
+    _told.add(listener)
+
+
 def _after_fork() -> None:
+    for listener in _told:
+        listener._forked()
     for owner in _kept:
         import ctypes  # here, as few programs fork
 
@@ -68,6 +81,7 @@ def _after_fork() -> None:
     _hidden.clear()
     _hidden_numbers.clear()
     _kept.clear()
+    _told.clear()
 
 
 def _leave_event_loops(descriptors: set[int]) -> None:

@@ -171,18 +171,18 @@ class Peer:
         """Process an event. Returns its effects, in the order in which they must become visible."""
         self.state.effects.now = max(now, self.state.effects.now)
         self._came_by = 0
-        match event:  # the most frequent kinds first
+        match event:  # callers first, then the most frequent kinds
+            case Asked():
+                try:
+                    self._verbs.get(type(event.verb), _refuse)(event.request, event.verb)
+                except RingIpamError as error:
+                    self.state.effects.reply(event.request, error)
             case Received():
                 self._receive(event.link, event.message)
             case DeadlinePassed():
                 now, timers = self.state.effects.now, self.state.timers
                 self.state.members.patience.woke(now - timers.deadline, now)
                 timers.run()
-            case Asked(request, verb):
-                try:
-                    self._verbs.get(type(verb), _refuse)(request, verb)
-                except RingIpamError as error:
-                    self.state.effects.reply(request, error)
             case DialFailed():
                 self.links.dialler.dial_failed(event)
             case NotUnderstood(link, kind):

@@ -54,14 +54,11 @@ class Disk:
     def __init__(self, store: Store, writer: Writer) -> None:
         self._store = store
         self._writer = writer
-        self._process = os.getpid()
         self._token = trio.lowlevel.current_trio_token()
         self.slowness = Slowness()
 
     def commit_here(self, changes: tuple[Change, ...]) -> bool:
         """Commit in trio's thread if the disk is fast. Returns whether it did. Raises StoreError."""
-        if os.getpid() != self._process:  # a forked child has no writer either, so its commits never begin
-            return False
         self.slowness.begin()
         try:
             return self._writer.commit_here(changes)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from itertools import count
@@ -24,6 +23,7 @@ from ringipam.core.peer import Feature, Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import Settings
 from ringipam.errors import NotReadyError, RingIpamError, StoreError
+from ringipam.forks import tell_of_forks
 from ringipam.log import get_logger
 from ringipam.model.address import Cidr, Range
 from ringipam.model.config import Config, format_endpoint
@@ -129,7 +129,8 @@ class Node(public.Node):
         self.warning_sources: list[Callable[[], list[str]]] = [credentials.warnings]
         self.find_offer: FindOffer = offer_nothing
         """Tells what this host knows of the network of a guest."""
-        self._process = os.getpid()
+        self._is_forked = False
+        tell_of_forks(self)
         self._disk = disk
         self._listeners = listeners
         self._credentials = credentials
@@ -156,6 +157,9 @@ class Node(public.Node):
         """What the daemon has last said of this host's networks and addresses."""
         self._asked: dict[str, int] = {}
         """When leases were last asked for again, as the peer before the current one knew it."""
+
+    def _forked(self) -> None:
+        self._is_forked = True
 
     @property
     def listening(self) -> str:
@@ -204,7 +208,7 @@ class Node(public.Node):
 
     async def ask(self, verb: Verb) -> Answer:
         """Return the answer once it is durable. Raises RingIpamError if the answer is an error."""
-        if os.getpid() != self._process:
+        if self._is_forked:
             raise NotReadyError(FORKED)
         if isinstance(verb, History):  # works even if the disk is full
             return await self._environment.in_thread(history, self.config.data_dir, verb.address)
@@ -262,7 +266,7 @@ class Node(public.Node):
 
     async def close(self) -> None:
         """Refuse new requests, and wait until all decisions are durable and every caller has an answer."""
-        if os.getpid() != self._process:
+        if self._is_forked:
             return
         again, self._closing = self._closing, True
         self._replaced.set()

@@ -19,7 +19,7 @@ from http import HTTPStatus
 
 import trio
 
-from ringipam.forks import hide_from_children
+from ringipam.forks import hide_from_children, tell_of_forks
 from ringipam.kernel.shortage import SHORTAGES
 from ringipam.log import get_logger
 from ringipam.node.clock import next_round_s
@@ -99,6 +99,11 @@ class Server:
         self._hangups = HangupWatch()
         self._emptied = trio.Event()
         self._accepting = trio.CancelScope()
+        tell_of_forks(self)
+
+    def _forked(self) -> None:
+        for connection in self._connections:
+            hide_from_children(connection.sock)
 
     async def serve(self, endpoints: Sequence[Endpoint]) -> None:
         """Serve all listening sockets until cancelled."""
@@ -191,7 +196,7 @@ async def _next_client(listener: socket.socket) -> tuple[socket.socket, str]:
             await trio.sleep(0.1)  # file descriptors or memory may be available again by then
         else:
             sock.setblocking(False)
-            return hide_from_children(sock), source_of(source[0]) if source else ""
+            return sock, source_of(source[0]) if source else ""
 
 
 def _reject(sock: socket.socket, endpoint: Endpoint, why: str) -> None:

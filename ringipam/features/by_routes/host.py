@@ -24,6 +24,7 @@ from ringipam.api.leases import (
     ClaimAddress,
     Leased,
     LeaseList,
+    Leases,
     Reconcile,
     Release,
 )
@@ -110,6 +111,8 @@ class ByRoutesAsker:
             case AllocateAll():
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
                     return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
+            case Leases():  # it is frequent, and no case below is for it
+                pass
             case Why():
                 return await _with_routes(await answer_to(self._asker, verb), verb.address)
             case Apply() if verb.plan.group:

@@ -21,6 +21,7 @@ from typing import TypeVar
 
 from ringipam.core.durable import Change
 from ringipam.errors import StoreError
+from ringipam.forks import tell_of_forks
 from ringipam.node.store.store import Store
 
 T = TypeVar("T")
@@ -59,6 +60,11 @@ class Writer:
         self._pause_s = 0.0
         self._thread = threading.Thread(target=self._work, name="ringipam-store")
         self._thread.start()
+        tell_of_forks(self)
+
+    def _forked(self) -> None:
+        """A child commits nothing: it has no writer's thread, and counts as busy for ever."""
+        self._submitted += 1
 
     def submit(self, changes: Sequence[Change], done: Callable[[StoreError | None], None]) -> None:
         """Commit `changes` as one transaction. `done` gets None when they are on disk, or the error."""
