@@ -115,6 +115,8 @@ def test_the_mtu_is_that_of_the_default_route_or_else_towards_the_other_hosts(ho
     assert host.answer()["mtu"] == 1460
     assert host.answer("--tunnels")["mtu"] == 1380
     assert host.answer("--mtu", "1400")["mtu"] == host.answer("--mtu", "1400", "--tunnels")["mtu"] == 1400
+    host.shell("ip route replace default dev out mtu 1280")
+    assert host.answer("--tunnels")["mtu"] == 1200, "the ring has no IPv6"
 
     host.shell("ip link del out")
 
