@@ -16,8 +16,10 @@ from ringipam.runtimes import leases as runtime_leases
 from ringipam.runtimes.docker import reuse
 from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.parents import DockerParents
+from ringipam.runtimes.docker.pools import PoolRequest
 from ringipam.runtimes.engine import Engine
 from ringipam.runtimes.leases import RuntimeLeases
+from ringipam.runtimes.parents import search_nowhere
 
 NET = "local:10.32.5.0/24"
 FIRST, SECOND, THIRD, FOURTH = (f"10.32.5.{number}/24" for number in range(1, 5))
@@ -167,22 +169,35 @@ async def test_a_failed_search_counts_as_use(tmp_path: Path, monkeypatch: pytest
         assert await docker.address_for("app", NET) == SECOND
 
 
-@pytest.mark.parametrize(("sees_processes", "expected"), [(True, FIRST), (False, SECOND)])
-async def test_on_macvlan_only_a_daemon_that_sees_all_processes_reuses_an_address(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, processes: Path, sees_processes: bool, expected: str
+@pytest.mark.parametrize("is_block", [False, True], ids=["named subnet", "block"])
+@pytest.mark.parametrize(
+    ("network_driver", "sees_processes", "is_reused"),
+    [("bridge", False, True), ("macvlan", True, True), ("macvlan", False, False), (None, False, False)],
+)
+async def test_a_daemon_that_sees_no_processes_reuses_an_address_only_on_what_docker_calls_a_bridge(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    processes: Path,
+    is_block: bool,
+    network_driver: str | None,
+    sees_processes: bool,
+    is_reused: bool,
 ) -> None:
-    async def search_on(*_: object) -> None:
-        """The test has no LAN."""
-
+    """Without a `network_driver`, Docker's API does not answer, as while Docker starts."""
     (processes / ("1" if sees_processes else "4514")).mkdir(parents=True)
     monkeypatch.setattr(reuse, "PROC", processes)
     async with hosting(tmp_path) as host:
-        host.api.networks[1] |= {"Driver": "macvlan", "Options": {"parent": "eth0"}}
-        driver = Driver(host.node, DockerParents(Engine(host.api.path), ("ringipam",), search_on))
-        assert await driver.request_address(NET) == FIRST
-        await driver.release_address(NET, "10.32.5.1")
+        api = host.api.path if network_driver else tmp_path / "silent.sock"
+        driver = Driver(host.node, DockerParents(Engine(api), ("ringipam",), search_nowhere))
+        pool = await driver.request_pool(PoolRequest("local", "" if is_block else "10.32.5.0/24", "", None, v6=False))
+        host.api.networks[1]["Driver"] = network_driver
+        host.api.networks[1]["IPAM"]["Config"] = [{"Subnet": str(pool.subnet)}]
+        first = await driver.request_address(str(pool))
+        await driver.release_address(str(pool), first.partition("/")[0])
 
-        assert await driver.request_address(NET) == expected
+        second = await driver.request_address(str(pool))
+
+    assert (second == first) == is_reused
 
 
 async def test_an_address_is_not_reused_before_its_release_is_answered(

@@ -66,7 +66,7 @@ class Driver:
         self.parents = parents
         self._asker = asker
         self.leases = RuntimeLeases(asker, DOCKER)
-        self._reuse = Reuse(self.leases)
+        self._reuse = Reuse(self.leases, parents)
         self.changed = trio.Event()
         """Set when Docker has started, or has named or released a gateway. The reconciler then compares soon."""
         self.unused_blocks: set[str] = set()
@@ -209,8 +209,7 @@ class Driver:
 
     async def _allocate(self, pool: DockerPool, name: str) -> str:
         """Lease any address for a container, at best its former address. Returns `ADDRESS/LEN`."""
-        has_veths = self.parents is None or pool.subnet not in self.parents.without_veths
-        offers = await self._reuse.offers(pool, name, has_veths=has_veths)
+        offers = await self._reuse.offers(pool, name)
         avoid = tuple(gateway for subnet, gateway in self.gateways if subnet == pool.subnet)
         labels = _labels(pool, ENDPOINT)
         lease = await self._endpoint(

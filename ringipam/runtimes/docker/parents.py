@@ -22,7 +22,7 @@ class DockerParents:
         self._drivers = drivers
         self._search_on = search_on
         self._known: set[Cidr] = set()
-        self.without_veths: set[Cidr] = set()
+        self._without_veths: set[Cidr] = set()
         """The subnets of the networks that are no bridges, such as macvlan."""
         self._told: Parents = frozenset()
         self._asking = trio.Lock()
@@ -48,6 +48,11 @@ class DockerParents:
                 return
             await self._note(networks)
 
+    async def is_bridge(self, subnet: Cidr) -> bool:
+        """Whether Docker has said that the network with this subnet is a bridge."""
+        await self.learn(subnet)
+        return subnet in self._known and subnet not in self._without_veths
+
     async def refresh(self) -> None:
         """Read the parents again once Docker answers. `allocate` needs them too, and networks may be gone."""
         self._pause_until_s = 0.0
@@ -58,7 +63,7 @@ class DockerParents:
     async def _note(self, ours: list[Network]) -> None:
         await self._tell(frozenset((subnet, one.parent) for one in ours if one.parent for subnet in one.gateways))
         self._known = {subnet for one in ours for subnet in one.gateways}
-        self.without_veths = {subnet for network in ours if not network.is_bridge for subnet in network.gateways}
+        self._without_veths = {subnet for network in ours if not network.is_bridge for subnet in network.gateways}
 
     async def _networks(self) -> list[Network] | None:
         with trio.move_on_after(ASK_S), suppress(ApiError):  # the reconciler reports it

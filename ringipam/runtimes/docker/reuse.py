@@ -12,8 +12,9 @@ protects against two mistakes. So this file has a rule against each:
 
 * Docker releases an address that is still in use. An address is offered only after a search has found it nowhere.
 * Docker repeats a release, which would end the next lease (safety.md S22). An address is offered only after this
-  process has answered the release that ended its lease. That release has used up what the driver expected from before
-  the start. If the reconciler or an operator has ended the lease, Docker's release may still come.
+  process has answered the release that ended its lease. That release has taken the address out of the driver's
+  `_repeated` and `_earlier`, which never grow. If the reconciler or an operator has ended the lease, Docker's release
+  may still come, and the address is not offered.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ import trio
 from ringipam.api.leases import FormerAddress
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni.netns import PROC
+from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.pools import DockerPool
 from ringipam.runtimes.leases import RuntimeLeases
 
@@ -42,23 +44,22 @@ class _Released:
 
 
 class Reuse:
-    def __init__(self, leases: RuntimeLeases) -> None:
+    def __init__(self, leases: RuntimeLeases, parents: DockerParents | None) -> None:
         self._leases = leases
+        self._parents = parents
         self._names: dict[str, str] = {}
         """The number of a lease → the name of its container."""
         self._released: dict[int, _Released] = {}
         """By address, oldest first."""
 
-    async def offers(self, pool: DockerPool, name: str, *, has_veths: bool) -> tuple[FormerAddress, ...]:
+    async def offers(self, pool: DockerPool, name: str) -> tuple[FormerAddress, ...]:
         """Return the addresses that a container may get back, the best first."""
-        if not (has_veths or _sees_all_processes()):
-            return ()  # no search could find an address that is in use
         candidates = {
             address: released
             for address, released in self._released.items()
             if released.pool == pool and (not name or released.name in (name, ""))
         }
-        if not candidates:
+        if not candidates or not await self._can_search(pool):
             return ()
         in_use, undecided = await self._leases.still_used(set(candidates))
         offers = []
@@ -68,6 +69,15 @@ class Reuse:
                 is_own = bool(name) and released.name == name
                 offers.append(FormerAddress(address, _age_ms(released), also_if_free=is_own))
         return tuple(sorted(offers, key=lambda offer: (not offer.also_if_free, offer.address)))
+
+    async def _can_search(self, pool: DockerPool) -> bool:
+        """Whether a search would find an address that is in use. Only the containers of a bridge are behind veths.
+
+        Docker's API is silent while Docker starts and releases such addresses, so an unknown network is no bridge.
+        """
+        if _sees_all_processes() or self._parents is None:
+            return True
+        return await self._parents.is_bridge(pool.subnet)
 
     def note_choice(self, pool: DockerPool, name: str, lease: Lease, offers: Sequence[FormerAddress]) -> None:
         """Note the address that a container has got. The offers before it no longer rest, so they are forgotten."""
