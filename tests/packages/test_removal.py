@@ -75,6 +75,18 @@ def test_a_removal_without_a_daemon_restores_dockers_file_and_keeps_the_lease(ho
     assert docker_settings(host) == connected
 
 
+def test_a_removal_leaves_a_restored_file_alone_and_still_asks_for_a_restart(host: Installation) -> None:
+    restored = json.dumps({**OF_THE_OPERATOR, "bip": "192.168.90.1/24"})
+    (host.root / FILE).write_text(restored)
+    stop_the_daemon(host)
+
+    said = prerm(host, "remove")
+
+    assert "is restored already" in said
+    assert "systemctl restart docker" in said
+    assert (host.root / FILE).read_text() == restored
+
+
 def test_a_removal_goes_on_after_a_failure_and_needs_no_data(host: Installation) -> None:
     stop_the_daemon(host)
     host.shell(f"rm -r /var/lib/ringipam; mkdir -p /mnt/lib/ringipam/copies; cp /{FILE} /mnt; echo , >> /{FILE}")

@@ -230,17 +230,17 @@ def restore_file(options: Namespace) -> None:
         after["bip"] = _unused_bip(taken, leases)
     if after != before:
         _confirm(options, path, before, after)
+    is_changed = after != before and not options.dry_run
+    result = {"file": str(path), "changed": is_changed, "released": [], "next": None}
     if options.dry_run:
-        print_answer(
-            options, {"file": str(path), "changed": False, "released": [], "next": None}, "nothing was changed"
-        )
+        print_answer(options, result, "nothing was changed")
         return
-    if after != before:
+    if is_changed:
         _write(path, after, keeps_copy=False)
     _forget_connection(path)
-    step = RESTART_LIVE if after.get("live-restore") else RESTART
-    result = {"file": str(path), "changed": True, "released": [], "next": step}
-    print_answer(options, result, f"restored {path}", KEEP_BIP, f"next: {step}")
+    state = f"restored {path}" if is_changed else f"{path} is restored already"
+    step = RESTART_LIVE if after.get("live-restore") else RESTART  # Docker may not have read the file yet
+    print_answer(options, result | {"next": step}, state, KEEP_BIP, f"next: {step}")
 
 
 def _known_ranges_and_leases(socket: str | None) -> tuple[list[Cidr], list[Lease]]:
