@@ -6,10 +6,10 @@ import re
 import subprocess
 from contextlib import suppress
 
+from ringipam.features.dns.resolvers import PORT
 from ringipam.kernel.bans import without_bans
 from ringipam.terminal.programs import find_program
 
-PORT = 53
 WAIT_S = 10
 OF_IPTABLES = r"^-P INPUT DROP|^-A INPUT .*-j (DROP|REJECT)|^-A \S+ -j (DROP|REJECT)"
 """In the chains that INPUT calls, only rules without a condition count. Others ban single senders."""
