@@ -49,7 +49,11 @@ async def open_node(
 async def _looking_around(config: Config, environment: Environment, log: Log) -> AsyncIterator[node.Node]:
     opened = node.open_node(_for_addresses_only(config), environment, log, features.rules())
     async with opened as running, AsyncExitStack() as stack:
-        if ignored := options_in_use(config, FOR_WHOLE_HOSTS):
+        running.restrict = _for_addresses_only
+        ignored = options_in_use(config, FOR_WHOLE_HOSTS)
+        if TAG in config.tags:
+            ignored.append(f"the tag {TAG}")
+        if ignored:
             warning = _ignoring(ignored)
             log.warning("%s", warning)
             running.warning_sources.append(lambda: [warning])

@@ -16,10 +16,10 @@ with open_host(config) as host:
         action, name = line.split()
         if action == "start":
             lease = host.allocate(name, labels=OURS)
-            subprocess.run(["ip", "netns", "add", name], check=True)
+            subprocess.run(["ip", "netns", "add", name])  # a sandbox that runs keeps its address
             Path("/etc/netns", name).mkdir(parents=True, exist_ok=True)
             guest = host.connect_guest(lease, netns=name, resolv_conf=f"/etc/netns/{name}/resolv.conf")
             print(*guest.addresses, flush=True)
-        elif action == "stop":
+        elif action == "stop" and host.lookup(name):
             host.release(name)  # removes the link first
-            subprocess.run(["ip", "netns", "delete", name], check=True)
+            subprocess.run(["ip", "netns", "delete", name])

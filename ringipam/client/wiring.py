@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TextIO
 
 from ringipam.api.guest import AdmitGuest, AdmittedReport
 from ringipam.errors import InUseError, NotFoundError, RequestError
@@ -85,6 +85,9 @@ def connect(leases: Sequence[Lease], place: Place, admitted: AdmittedReport) -> 
         host = stack.enter_context(Netlink())
         namespace = None if place.namespace is None else stack.enter_context(_entered(place.namespace))
         link = _existing_link(host, leases, namespace, place.interface)
+        if namespace is not None:
+            _check_subnets(namespace, leases, link)
+        resolv_conf = None if place.resolv_conf is None else stack.enter_context(_open_resolv_conf(place.resolv_conf))
         _switch_forwarding_on(families)
         is_new = link is None
         link = link or _new_link(host, guests.name_for(leases[0]), namespace, place.interface)
@@ -94,8 +97,8 @@ def connect(leases: Sequence[Lease], place: Place, admitted: AdmittedReport) -> 
             if namespace is not None:
                 guest_end = _must_exist(namespace.netlink, place.interface)
                 guests.set_up_guest_end(namespace.netlink, guest_end, leases, admitted.mtu)
-            if place.resolv_conf is not None:
-                _write_resolv_conf(place.resolv_conf, admitted)
+            if resolv_conf is not None:
+                _write_name_servers(resolv_conf, admitted)
         except BaseException:
             if is_new:
                 remove_link(host, link.number)
@@ -182,6 +185,15 @@ def _leads_to(link: GuestLink, namespace: _Namespace | None, interface: str) -> 
     return guest_end is not None and (guest_end.number, guest_end.peer) == (link.peer, link.number)
 
 
+def _check_subnets(namespace: _Namespace, leases: Sequence[Lease], link: GuestLink | None) -> None:
+    """A second interface in one subnet would answer through the first, where the host drops its packets as forged."""
+    for lease in leases:
+        if guests.has_other_way(namespace.netlink, lease, link.peer if link else None):
+            raise InUseError(
+                f"the guest has an interface in {lease.subnet} already: connect its leases in one call, as a list"
+            )
+
+
 def _new_link(host: Netlink, name: str, namespace: _Namespace | None, interface: str) -> GuestLink:
     if namespace is None:
         guests.add_tap(name)
@@ -215,15 +227,22 @@ def _switch_forwarding_on(families: Sequence[int]) -> None:
         FORWARDING[family].write_text("1")
 
 
-def _write_resolv_conf(path: Path, admitted: AdmittedReport) -> None:
+def _write_name_servers(file: TextIO, admitted: AdmittedReport) -> None:
     """Write in place, as the guest may have mounted the file. Without name servers, its content stays."""
     lines = [f"nameserver {server}\n" for server in admitted.name_servers]
     if admitted.search_domain:
         lines.append(f"search {admitted.search_domain}\n")
-    with open(_opened_without_links(path), "w") as file:
-        if lines:
-            file.truncate()
-            file.writelines(lines)
+    if lines:
+        file.truncate()
+        file.writelines(lines)
+        file.flush()
+
+
+def _open_resolv_conf(path: Path) -> TextIO:
+    try:
+        return open(_opened_without_links(path), "w")
+    except OSError as error:
+        raise RequestError(f"cannot write resolv_conf={path}: {error.strerror}") from None
 
 
 def _opened_without_links(path: Path) -> int:

@@ -1,8 +1,8 @@
 """The links of guests: one veth or tap for each guest, with a host route to each of its addresses.
 
 The kernel is the only record. The host's end is named after the guest's first lease, and its alias lists all leases
-of the guest. So a link is found by a lease's number, or by the route to its address together with the alias. A link
-that serves a later lease of the same address, or belongs to another program, is never found.
+of the guest. So a link is found by a lease's number alone, also while it is down. A link that serves a later lease of
+the same address, or belongs to another program, is never found.
 
 Every guest has the same two gateways, which are link-local and need no lease. Each function raises OSError.
 """
@@ -12,7 +12,6 @@ from __future__ import annotations
 import errno
 import fcntl
 import re
-import socket
 import struct
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
@@ -20,6 +19,7 @@ from typing import NamedTuple
 from ringipam.kernel import addresses, links, routes
 from ringipam.kernel.netlink import (
     CREATE,
+    DUMP,
     EXCLUSIVE,
     Netlink,
     attribute,
@@ -72,17 +72,28 @@ def name_for(lease: Lease) -> str:
     return PREFIX + lease.lease[-NUMBER_LENGTH:]
 
 
-def has_any() -> bool:
-    """Return whether this host has the link of a guest."""
-    return any(NAME.fullmatch(name) for _, name in socket.if_nameindex())
+def links_by_lease(netlink: Netlink) -> dict[str, GuestLink]:
+    """Return the host's ends of the links of all guests, by the numbers of their leases."""
+    found = map(_read, netlink.ask(links.GET_LINK, bytes(links.HEAD.size), DUMP))
+    return {number: link for link in found if NAME.fullmatch(link.name) for number in link.leases}
+
+
+def links_of(netlink: Netlink, leases: Collection[Lease]) -> list[GuestLink]:
+    """Return the links that serve these leases. It lists all links only if a lease has given its name to none."""
+    named = [link_named(netlink, name_for(lease)) for lease in leases]
+    found = [link for link in named if link]
+    if len(found) < len(named):
+        listed = links_by_lease(netlink)
+        found += [listed[lease.number] for lease in leases if lease.number in listed]
+    return list({link.number: link for link in found}.values())
 
 
 def link_of(netlink: Netlink, lease: Lease) -> GuestLink | None:
-    """Return the host's end of the link that serves a lease."""
+    """Like `links_of` for one lease, but it lists no links: a later lease of a guest is found by its route."""
     if named := link_named(netlink, name_for(lease)):
         return named
     routed = link_towards(netlink, lease)
-    if routed and NAME.fullmatch(routed.name) and lease.lease in routed.leases:
+    if routed and NAME.fullmatch(routed.name) and lease.number in routed.leases:
         return routed
     return None
 
@@ -102,12 +113,16 @@ def link_named(netlink: Netlink, name: str) -> GuestLink | None:
 
 def _link(netlink: Netlink, number: int) -> GuestLink | None:
     with ignoring(errno.ENODEV):
-        (entry,) = netlink.ask(links.GET_LINK, links.HEAD.pack(0, 0, number, 0, 0))
-        told = attributes(entry, links.HEAD.size)
-        kind = attributes(told.get(links.INFO, b""), 0).get(links.KIND, b"")
-        leases = _text(told.get(ALIAS, b"")).split()
-        return GuestLink(number, _text(told[links.NAME]), _text(kind), number_in(told, links.PARENT), leases)
+        return _read(*netlink.ask(links.GET_LINK, links.HEAD.pack(0, 0, number, 0, 0)))
     return None
+
+
+def _read(entry: bytes) -> GuestLink:
+    number = links.HEAD.unpack_from(entry)[2]
+    told = attributes(entry, links.HEAD.size)
+    kind = attributes(told.get(links.INFO, b""), 0).get(links.KIND, b"")
+    leases = _text(told.get(ALIAS, b"")).split()
+    return GuestLink(number, _text(told[links.NAME]), _text(kind), number_in(told, links.PARENT), leases)
 
 
 def _text(value: bytes) -> str:
@@ -145,6 +160,15 @@ def set_up_host_end(netlink: Netlink, link: GuestLink, leases: Collection[Lease]
         _add_route(netlink, Cidr(address, BITS[family_of(address)]), link.number)
 
 
+def has_other_way(netlink: Netlink, lease: Lease, device: int | None) -> bool:
+    """Return whether a guest routes the subnet of a lease through another interface than `device`."""
+    subnet = parse_cidr(str(lease.subnet))
+    with ignoring(errno.ENOENT):  # a new namespace has no table
+        found = routes.routes(netlink, PROTOCOL, [family_number(subnet.start)])
+        return any(route.destination == subnet and route.device != device for route in found)
+    return False
+
+
 def set_up_guest_end(netlink: Netlink, link: GuestLink, leases: Iterable[Lease], mtu: int) -> None:
     """Add what is missing. A guest with several addresses sends to the subnet of each one from that address."""
     netlink.ask(links.NEW_LINK, links.HEAD.pack(0, 0, addresses.LOOPBACK, links.UP, links.UP))
@@ -175,12 +199,12 @@ def _add_route(netlink: Netlink, destination: Cidr, device: int, source: int | N
         netlink.ask(routes.NEW_ROUTE, head + body, CREATE | EXCLUSIVE)
 
 
-def disconnect(netlink: Netlink, leases: Iterable[Lease]) -> None:
+def disconnect(netlink: Netlink, leases: Collection[Lease]) -> None:
     """Delete the links that serve these leases.
 
     The kernel waits for all processors after each deletion. So the links are deleted as one group.
     """
-    doomed = {link.number for lease in leases if (link := link_of(netlink, lease))}
+    doomed = [link.number for link in links_of(netlink, leases)]
     for number in doomed:
         down = links.HEAD.pack(0, 0, number, 0, links.UP)
         with ignoring(errno.ENODEV):  # its namespace has ended

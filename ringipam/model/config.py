@@ -186,7 +186,10 @@ def default_socket() -> Path:
 
 def _as_fixed_path(name: str, value: object) -> Path:
     """A program may change its directory later. The path of a socket may be too long as an absolute one."""
-    return as_path(name, value) if name in SOCKETS else as_path(name, value).absolute()
+    path = as_path(name, value)
+    if not os.path.lexists(path):  # an earlier release may have made a directory `~`
+        path = Path(os.path.expanduser(path))
+    return path if name in SOCKETS else path.absolute()
 
 
 def _as_one_or_more(name: str, value: object) -> tuple[str, ...]:

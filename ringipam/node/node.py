@@ -129,6 +129,8 @@ class Node(public.Node):
         self.warning_sources: list[Callable[[], list[str]]] = [credentials.warnings]
         self.find_offer: FindOffer = offer_nothing
         """Tells what this host knows of the network of a guest."""
+        self.restrict: Callable[[Config], Config] | None = None
+        """Takes out of a new configuration what this node cannot do."""
         self._is_forked = False
         tell_of_forks(self)
         self._disk = disk
@@ -260,7 +262,7 @@ class Node(public.Node):
                 stored, pause_s = await self._recovered(view, pause_s)
 
     async def reconfigure(self, config: Config) -> None:
-        self.config = config
+        self.config = self.restrict(config) if self.restrict else config
         if isinstance(self._backend, Driver):
             await self._backend.restart()
 

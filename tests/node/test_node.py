@@ -594,7 +594,9 @@ async def test_a_node_issues_no_address_of_a_network_even_with_a_hand_written_ta
     async with open_node(config) as node:
         await node.prime()
         await node.create_network("red")
+        await node.reconfigure(config)
 
+        assert "ignores the tag ringipam.networks" in str((await node.status())["warnings"])
         with pytest.raises(RequestError, match=r"for hosts with the tag ringipam\.networks"):
             await node.allocate("guest", pool="red")
 

@@ -149,3 +149,12 @@ def test_todays_types_owe_nothing_to_the_old_names_which_still_lead_to_them():
     assert not [base for kind in kinds for base in kind.__mro__ if base.__module__ == "ringipam.api.legacy"]
     assert pickle.loads(of_release_0_5) == config
     assert issubclass(ringipam.Node, ringipam.DualStack)
+
+
+def test_a_tilde_means_the_home_directory_unless_an_earlier_release_has_made_that_path(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "~/old").mkdir(parents=True)
+
+    assert ringipam.Config("10.32.0.0/24", data_dir="~/new").data_dir == tmp_path / "home/new"
+    assert ringipam.Config("10.32.0.0/24", data_dir="~/old").data_dir == tmp_path / "~/old"

@@ -1,38 +1,35 @@
-"""Admits guests, keeps the table of their rules, and removes the link of a guest before its lease ends.
+"""Admits guests, and keeps the table of their rules. releases.py removes their links.
 
     no guests ── a guest is admitted, or the start finds a link ──▶ has guests, until the next start
 
-A host without guests runs no program and reads no link. The caller wires its guest itself (client/wiring.py), between
-two admissions. No link may outlast its lease, so an admission waits for the releases that have begun before it: either
-a release finds the link, or the second admission finds that the lease has ended, and the caller removes the link.
+A host without guests runs no program, and its releases look for no link. The caller wires its guest itself
+(client/wiring.py), between two admissions. An admission waits for the releases that have begun before it. So either a
+release finds the link, or the second admission finds that the lease has ended, and the caller removes the link.
 """
 
 from __future__ import annotations
 
 import shutil
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager, suppress
 from math import inf
-from typing import Any
 
 import trio
-from msgspec.structs import replace
 
 from ringipam.api.guest import AdmitGuest, AdmittedReport, DescribeGuest
-from ringipam.api.leases import Leases, Reconcile, Release
-from ringipam.api.request import Answer, Verb
+from ringipam.api.leases import Leases
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.guests import table
+from ringipam.features.guests.releases import GuestsAsker
 from ringipam.host import Host
 from ringipam.host.upkeep import PlanReader, Problems, answer_to, running
-from ringipam.kernel import guests, nftables
+from ringipam.kernel import nftables
 from ringipam.kernel.namespaces import own_identity
-from ringipam.kernel.netlink import Changes, Netlink
+from ringipam.kernel.netlink import Changes
 from ringipam.kernel.own_table import OwnTable
 from ringipam.kernel.workers import in_worker
 from ringipam.model.config import parse_endpoint
 from ringipam.model.lease import BLOCK, CONTAINER, MACHINE, STATIC, USER, Lease
-from ringipam.server.routes import Asker
 
 PAUSE_S, RETRY_S = 0.1, 5.0
 """The least time between two looks at the table, and the time after a failure."""
@@ -43,13 +40,12 @@ MTU_DEFAULT = 1500
 async def open_host(host: Host) -> AsyncIterator[None]:
     keeper = TableKeeper(host)
     asker = GuestsAsker(host.asker, host.node)
-    with suppress(OSError):  # a sandbox may forbid the list
-        asker.has_guests = guests.has_any()
+    asker.find_guests()
     if asker.has_guests and host.config.routes != "off":
         keeper.is_wanted.set()
     host.asker = asker
     host.views[AdmitGuest] = Reception(host, keeper, asker).admit
-    async with running(keeper.keep):
+    async with running(keeper.keep, asker.follow_lasting_leases):
         yield
 
 
@@ -118,6 +114,7 @@ class Reception:
         await self._asker.wait_for_releases(set(request.leases.values()))
         leases = [await self._checked(number, holder) for number, holder in request.leases.items()]
         settings = [await answer_to(self._host.node, DescribeGuest(lease)) for lease in leases]
+        self._asker.note_admitted(leases)
         await self._keeper.ensure()
         servers = (server for setting in settings for server in setting.name_servers)
         return AdmittedReport(
@@ -160,55 +157,3 @@ class Reception:
         if lease.via or lease.class_ not in (CONTAINER, STATIC, USER, MACHINE):
             raise InUseError(f"{lease.address} is in use by {lease.via or lease.id}: allocate an address for the guest")
         return lease
-
-
-class GuestsAsker:
-    """Stands in front of the node. A release removes the links of its leases first, and is refused if that fails."""
-
-    def __init__(self, asker: Asker, node: Asker) -> None:
-        self._asker = asker
-        self._node = node
-        self.has_guests = False
-        self._releases: dict[trio.Event, str | None] = {}
-        """Those that have begun, each with its holder. A `reconcile` has None."""
-
-    def ask(self, verb: Verb) -> Coroutine[Any, Any, Answer]:
-        """This is no coroutine itself, so that all other requests cost only a call."""
-        if self.has_guests and isinstance(verb, Release | Reconcile) and not verb.dry_run:
-            return self._end(verb)
-        return self._asker.ask(verb)
-
-    async def wait_for_releases(self, holders: set[str]) -> None:
-        for ended, holder in list(self._releases.items()):
-            if holder is None or holder in holders:
-                await ended.wait()
-
-    async def _end(self, verb: Release | Reconcile) -> Answer:
-        with self._releasing(verb.id if isinstance(verb, Release) else None):
-            ending = (await answer_to(self._node, replace(verb, dry_run=True))).leases
-            if ending:
-                await in_worker(_disconnect, ending)
-            if isinstance(verb, Reconcile):  # further leases may have become old enough meanwhile
-                verb = replace(verb, only=frozenset(lease.lease for lease in ending))
-            return await self._asker.ask(verb)
-
-    @contextmanager
-    def _releasing(self, holder: str | None) -> Iterator[None]:
-        ended = trio.Event()
-        self._releases[ended] = holder
-        try:
-            yield
-        finally:
-            del self._releases[ended]
-            ended.set()
-
-
-def _disconnect(leases: Sequence[Lease]) -> None:
-    try:
-        with Netlink() as netlink:
-            guests.disconnect(netlink, leases)
-    except OSError as error:
-        raise NotReadyError(
-            f"nothing was released, as the link of a guest cannot be removed ({error.strerror}): call disconnect_guest"
-            " as root"
-        ) from None

@@ -136,14 +136,51 @@ def test_a_repeated_call_keeps_the_link_and_adds_what_is_missing(host):
     assert f"src {second.address}" in shell(namespace, "ip route get 10.32.201.200")
 
 
-def test_the_end_of_any_lease_of_a_list_removes_the_shared_link(host):
+@pytest.mark.parametrize("state", ["up", "down"])
+def test_the_end_of_any_lease_of_a_list_removes_the_shared_link(host, state):
     leases = host.client.allocate_all("web", RANGES)
-    host.client.connect_guest(leases, netns=host.new_namespace())
+    guest = host.client.connect_guest(leases, netns=host.new_namespace())
+    host.sh(f"ip link set {guest.host_interface} {state}")
 
     host.client.release(leases[1])
 
     assert host.links() == []
     assert host.client.lookup("web") == leases[:1]
+
+
+def test_the_link_of_a_user_goes_when_another_host_releases_it(lab, host):
+    lease, _ = host.start_guest("user:ada")
+    other = lab.hosts[1].client
+    until("the other host knows the lease", lambda: other.lookup("user:ada"))
+
+    other.release(lease)
+
+    until("the link is gone", lambda: not host.links())
+
+
+def test_a_host_that_leaves_and_drops_its_leases_removes_their_links(tmp_path):
+    with Lab(tmp_path, 2, *RANGES, host_type=GuestHost) as lab:
+        lab.launch_all()
+        host = lab.hosts[0]
+        host.start_guest("web")
+        with pytest.raises(RequestError):
+            host.client.leave()
+        assert len(host.links()) == 1
+
+        host.client.leave(drop_leases=True)
+
+        assert host.links() == []
+
+
+def test_a_second_interface_in_another_subnet_works(host):
+    _, namespace = host.start_guest("web")
+    second = host.client.allocate("web", pool="named")
+    peer, _ = host.start_guest("peer", pool="named")
+
+    host.client.connect_guest(second, netns=namespace, interface="eth1")
+
+    assert f"dev eth1 src {second.address}" in shell(namespace, f"ip route get {peer.address}")
+    assert reaches(namespace, peer.address)
 
 
 def test_disconnecting_keeps_the_lease_and_never_hits_a_later_holder_of_the_address(host):
@@ -268,7 +305,9 @@ def test_places_where_no_guest_can_be_are_refused_without_a_link(host, tmp_path)
     (tmp_path / "file").touch()
     refused = [
         (busy, {"netns": host.new_namespace()}, InUseError, "connected to another guest"),
-        (lease, {"netns": taken}, InUseError, "has an interface eth0 already"),
+        (host.client.allocate("web", pool="named"), {"netns": taken}, InUseError, "has an interface eth0 already"),
+        (lease, {"netns": taken, "interface": "eth1"}, InUseError, "in one call, as a list"),
+        ([busy, lease], {"netns": taken, "resolv_conf": tmp_path / "no/file"}, RequestError, "resolv_conf=.*no/file"),
         (lease, {"netns": "no-such-namespace"}, NotFoundError, "there is no network namespace"),
         (lease, {"netns": tmp_path / "file"}, RequestError, "is not a network namespace"),
         (lease, {"netns": host.namespace}, RequestError, "the host's own"),
@@ -283,6 +322,7 @@ def test_places_where_no_guest_can_be_are_refused_without_a_link(host, tmp_path)
     with Client(host.socket) as elsewhere, pytest.raises(RequestError, match="not in the network namespace"):
         inside(taken, lambda: elsewhere.connect_guest(lease, tap=True))
 
+    assert f" {lease.address}/" not in shell(taken, "ip address")
     assert len(host.links()) == 1
 
 
@@ -346,7 +386,7 @@ def test_guests_outlast_the_daemon_and_the_next_one_removes_their_links_or_keeps
     command = [*alone.inside, *without_rights, *alone.command("--insecure")[len(alone.inside) + 1 :]]
     alone.daemon = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     until("the daemon answers", alone.answers, 60)
-    with pytest.raises(NotReadyError, match="nothing was released"):
+    with pytest.raises(NotReadyError, match="cannot be removed"):
         alone.client.release(lease)
     alone.stop()
 

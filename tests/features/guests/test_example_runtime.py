@@ -62,7 +62,9 @@ def try_example(python, directory):
             on_first.stdin.write("start web\nstart job\n")
             on_second.stdin.write("start db\n")
             addresses = {on_first.stdout.readline(), on_first.stdout.readline(), on_second.stdout.readline()}
+            on_second.stdin.write("stop nobody\nstart db\n")
             assert len(addresses) == 3
+            assert on_second.stdout.readline() in addresses
             until("web reaches db by its name", lambda: first.succeeds("ip netns exec web ping -c1 -W1 db"), 60)
             on_second.stdin.write("stop db\n")
             until("db is gone", lambda: not second.succeeds("ip link | grep vethr || test -e /run/netns/db"))
