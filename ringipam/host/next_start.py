@@ -41,7 +41,7 @@ class NextStart:
         try:
             self._check(self._load())
         except RingIpamError as error:
-            reason = " ".join(error.message.split())
+            reason = _with_file(error, self._file)
             return [f"the configuration would stop the next start of the daemon: {reason}"]
         self._valid = stamps
         return []
@@ -67,6 +67,12 @@ class NextStart:
             return not peer.state.possession.cluster or cidr in peer.state.ranges.all
 
         return self._node.may_hold(fits)
+
+
+def _with_file(error: RingIpamError, file: Path) -> str:
+    """Return the error in one line. The checks of values do not know from which file a value is."""
+    line = " ".join(error.message.split())
+    return line if str(file) in line else f"{line} (see {file})"
 
 
 def _stamps(file: Path) -> Stamps:

@@ -32,7 +32,7 @@ from ringipam.model.address import (
 )
 from ringipam.model.arguments import as_flag, as_integer, as_number, as_path, as_text, as_text_mapping, as_texts
 from ringipam.model.names import TAGS_MAX, check_name, check_tags, is_dns_name
-from ringipam.model.text import place_in_toml, probably_meant, read_text, typed
+from ringipam.model.text import place_in_toml, probably_meant, read_text, toml_problem, typed
 
 PORT_DEFAULT = 6783
 PORT_MAX = 65535
@@ -573,7 +573,7 @@ def read_settings(path: Path, kind: type[Config]) -> dict[str, object]:
     try:
         data = tomllib.loads(text)
     except ValueError as error:
-        raise RequestError(f"cannot read the configuration {path}: {error}") from None
+        raise RequestError(f"cannot read the configuration {path}: {toml_problem(text, error)}") from None
     except RecursionError:
         raise RequestError(f"cannot read the configuration {path}: it is nested too deeply") from None
     known = get_type_hints(kind)

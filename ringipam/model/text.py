@@ -106,6 +106,17 @@ def probably_meant(key: str, known: Collection[str]) -> str:
     return f"did you mean `{close[0]}`?" if close else f"known are {', '.join(sorted(known))}"
 
 
+def toml_problem(text: str, error: ValueError) -> str:
+    """Return the parser's error, or the name of a key that is set twice, which the parser does not tell."""
+    place = re.fullmatch(r"Cannot overwrite a value \(at (?:line (\d+), column \d+|end of document)\)", str(error))
+    if place is None:
+        return str(error)
+    lines = text.split("\n")
+    number = int(place[1] or len(lines))
+    key = re.match(r"\s*([\w-]+)\s*=", lines[number - 1])
+    return f"`{key[1]}` is set twice, again in line {number}" if key else str(error)
+
+
 def place_in_toml(text: str, name: str, keys: Sequence[str]) -> str:
     """Return `name` with the line of a key in valid TOML, if that can be found. `keys` lead to it from the top."""
     import tomllib

@@ -199,13 +199,16 @@ def test_status_warns_while_the_configuration_would_stop_the_next_start(daemon: 
 
         assert problems() == ""
         for line, reason in (
-            ('peers = ["host2"]', "line 4"),
+            ('peers = ["host2"]', "`peers` is set twice, again in line 4"),
+            ('exclude = ["10.32.5.0/33"]', f"(see {config})"),
             ("copys = 1", "did you mean `copies`"),
             (f'password_file = "{tmp_path}/missing"', "missing: No such file"),
             (f'http = "127.0.0.1:0"\nhttp_token_file = "{tmp_path}/missing"', "--http-token-file"),
         ):
             config.write_text(f"{valid}{line}\n")
             assert reason in problems()
+        config.write_text(f"{valid}peers = []")  # without a line end
+        assert "`peers` is set twice, again in line 4" in problems()
         config.write_text(valid.replace("h1", "hl"))
         assert "belongs to h1, not to hl" in problems()
         config.write_text(valid.replace("10.32.0.0/12", "10.64.0.0/16"))
