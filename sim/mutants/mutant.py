@@ -6,6 +6,8 @@ code again.
 
 from __future__ import annotations
 
+import builtins
+import dis
 import inspect
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -81,7 +83,7 @@ def one_user(rule: str, name: str, seed: int, does: str, *edits: Edit) -> Mutant
 
 @contextmanager
 def edited(edits: Sequence[Edit]) -> Iterator[None]:
-    """Within the block, the core has these edits. Raises ValueError if one does not fit its source any more."""
+    """Within the block, the core has these edits. Raises ValueError if one does not fit its source or its names."""
     functions: dict[FunctionType, list[Edit]] = {}
     for edit in edits:
         functions.setdefault(_function(edit), []).append(edit)
@@ -114,4 +116,15 @@ def _compiled(function: FunctionType, edits: Sequence[Edit]) -> CodeType:
     codes = [code for code in module.co_consts if isinstance(code, CodeType) and code.co_name == function.__name__]
     if len(codes) != 1 or codes[0].co_freevars != function.__code__.co_freevars:
         raise ValueError(f"{name} cannot be edited: it is not a plain function")
+    if undefined := sorted(_global_names(codes[0]) - function.__globals__.keys() - vars(builtins).keys()):
+        raise ValueError(f"the edit of {name} uses {', '.join(undefined)}, which is not defined there")
     return codes[0]
+
+
+def _global_names(code: CodeType) -> set[str]:
+    """A name that an edit has kept after a renaming would raise NameError, and the mutant would count as caught."""
+    names = {instruction.argval for instruction in dis.get_instructions(code) if instruction.opname == "LOAD_GLOBAL"}
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            names |= _global_names(constant)
+    return names

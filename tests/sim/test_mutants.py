@@ -45,9 +45,18 @@ def test_a_mutant_is_caught(mutant: Mutant) -> None:
 
 def test_every_edit_fits_the_source() -> None:
     """Unit tests catch the mutants in `TESTED`, but only when somebody runs `sim mutants --check`."""
-    for name in TESTED:
+    for name in (*TESTED, *MUTANTS):
         with applied(name):
             pass
+
+
+@pytest.mark.parametrize("new", ["if stale:", "if any(stale for _ in range(number)):"])
+def test_an_edit_that_uses_an_undefined_name_is_refused(new: str) -> None:
+    with (
+        pytest.raises(ValueError, match="uses stale, which is not defined"),
+        edited([Edit(Donor.give, "if number:", new)]),
+    ):
+        pass
 
 
 def test_a_mutant_is_filed_by_the_room_that_it_changes() -> None:
