@@ -147,7 +147,7 @@ class FilterKeeper:
         for address, next_hops, in_tunnel in found.hosts:
             hosts.update(in_tunnel, () if routing.is_tunnelled else (*routing.addresses.get(address, ()), *next_hops))
         others = [*(part.range for part in routing.unrouted), *to_ranges(found.virtual)]
-        all_hosts = hosts.union(found.next_hops, *routing.addresses.values())
+        all_hosts = hosts.union(found.underlay, *routing.addresses.values())
         return Filter(found.networks, found.ranges, others, hosts, routing.uplinks, all_hosts)
 
     def lacks(self, leases: Iterable[Lease]) -> bool:

@@ -164,8 +164,8 @@ class FoundFilter(Struct, frozen=True):
     hosts: tuple[FilteringHost, ...] = ()
     is_complete: bool = True
     """False while a member has said nothing since this host's start."""
-    next_hops: tuple[int, ...] = ()
-    """Those of all members, also of those that do not filter."""
+    underlay: tuple[int, ...] = ()
+    """The addresses that members have published for routes or tunnels. Members that do not filter count too."""
 
 
 class FindFilter(Request[FoundFilter], frozen=True):

@@ -153,8 +153,10 @@ class NetworkTables(Part):
         )
         ranges = tuple(whole.range for whole in self.ranges.all)
         is_complete = all(member.incarnation for member in members)
-        next_hops = tuple(next_hop for member in members for next_hop in member.next_hops)
-        found = FoundFilter(self._networks, ranges, tuple(sorted(self.shared.group_at)), hosts, is_complete, next_hops)
+        next_hops = [next_hop for member in members for next_hop in member.next_hops]
+        endpoints = [endpoint for member in members if member.tunnel for endpoint in member.tunnel.endpoints]
+        underlay = (*next_hops, *endpoints)
+        found = FoundFilter(self._networks, ranges, tuple(sorted(self.shared.group_at)), hosts, is_complete, underlay)
         self.effects.reply(request, found)
 
     def _check_plan(self, plan: Plan) -> None:

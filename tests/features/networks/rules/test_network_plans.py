@@ -13,9 +13,17 @@ from ringipam.api.cluster import Apply, Prime, ShowPlan
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.api.views import ShowStatus
+from ringipam.core.wire.members import Tunnel
 from ringipam.errors import InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
-from ringipam.features.networks.requests import CreateNetwork, DeleteNetwork, ShowNetworks, check_network_name
-from ringipam.model.address import Cidr, enclosing, parse_cidr
+from ringipam.features.networks.requests import (
+    CreateNetwork,
+    DeleteNetwork,
+    FindFilter,
+    ShowNetworks,
+    check_network_name,
+)
+from ringipam.features.routes.requests import TellTunnel
+from ringipam.model.address import Cidr, enclosing, parse_address, parse_cidr
 from ringipam.model.lease import ROLE, VIA, gateway_id
 from ringipam.model.networks import TAG
 from ringipam.model.plan import POOLS_MAX, Plan, Pool, read_plan
@@ -25,13 +33,13 @@ from sim.world.releases import ARCHIVES, released
 RANGE = "10.32.0.0/16"
 
 
-def ring(seed: int = 1, *, older: str = "", checked: bool = True) -> World:
+def ring(seed: int = 1, *, older: str = "", checked: bool = True, **settings) -> World:
     """Three hosts that filter. The host `older` runs release 0.4."""
     core = released(ARCHIVES["0.4"]) if older else None
     world = World(seed, address_range=RANGE, released=core, start=False, checked=checked)
     for name, host in world.hosts.items():
         host.core = core if name == older else None
-        host.settings = replace(host.settings, tags=() if name == older else (TAG,))
+        host.settings = replace(host.settings, tags=() if name == older else (TAG,), **settings)
         host.start()
     answer(world, "h1", Prime(10_000))
     world.run_for(5_000)
@@ -216,3 +224,15 @@ def test_a_network_can_be_created_at_once_after_a_start(seed: int, host: str) ->
     world.run_for(600)
 
     assert answer(world, host, CreateNetwork("red"))["changed"]
+
+
+def test_the_filter_knows_the_private_address_of_a_host_with_tunnels() -> None:
+    """Nobody may claim it at a published port. The ring may know the host's daemon only at a public address."""
+    world = ring(routes="direct")
+    create(world, "red")
+    private = parse_address("172.31.5.12")
+
+    answer(world, "h2", TellTunnel(Tunnel(1, 6783, b"h2" * 16, endpoints=(private,))))
+    world.run_for(3_000)
+
+    assert private in answer(world, "h1", FindFilter()).underlay
