@@ -7,7 +7,8 @@
     Foreign         open connections into the ranges      another ring or name, or 5 s (foreign.py)
 
 `Observers.version` changes with each of the first three, and `Observers.observed` returns them as one value. Moved
-prefixes are not part of that value: they go straight to the routes and the tunnel.
+prefixes are not part of that value: they go straight to the routes and the tunnel. A version never returns, not even if
+a change is undone, as that change may have been applied meanwhile.
 """
 
 from __future__ import annotations
@@ -58,15 +59,15 @@ class Observers:
 
     @property
     def version(self) -> object:
-        return self.answers.ring, self.names.addresses, self.kernel.version
+        return self.answers.version, self.names.version, self.kernel.version
 
     async def ask(self, *, is_telling: bool) -> bool:
         """Ask the node, and maybe tell it our next hops. Returns whether more than prefixes has changed."""
-        before = self.answers.ring
+        before = self.answers.version
         await self.answers.ask(self.foreign.addresses, is_telling=is_telling)
-        ring = self.answers.ring
-        if ring == before:
+        if self.answers.version == before:
             return False
+        ring = self.answers.ring
         self.names.follow(ring.found.peers)
         self.foreign.keep_only(ring.is_managed)
         return True
@@ -110,6 +111,7 @@ class Answers:
         self._number = 0
         self._asking = trio.Lock()
         self.ring = Ring()
+        self.version = 0
         self.own_side = OwnSide()
         """What the node is told of this host."""
         self.joined_s = -inf
@@ -134,8 +136,9 @@ class Answers:
             has_others=bool(self._entries.others),
             next_hops=before.next_hops | new_hops,
         )
-        if ring != before:  # the same object is quicker to compare
+        if ring != before:
             self.ring = ring
+            self.version += 1
 
 
 class Names:
@@ -147,6 +150,7 @@ class Names:
         self._new_peers = trio.Event()
         self.addresses: Mapping[str, Sequence[int]] = {}
         """`NAME:PORT` → its addresses."""
+        self.version = 0
 
     def follow(self, peers: Sequence[str]) -> None:
         if peers != self._peers:
@@ -161,6 +165,7 @@ class Names:
             found = {name: await _resolved(name) or self.addresses.get(name, []) for name in names}
             if found != self.addresses:
                 self.addresses = found
+                self.version += 1
                 self._on_change()
             with trio.move_on_after(RESOLVE_S if names else inf):
                 await self._new_peers.wait()

@@ -127,7 +127,8 @@ class TunnelKeeper:
         await self._new_places.wait()  # until the interface was looked for
         while True:
             self._new_places = trio.Event()
-            await self._addresses.keep(self.interface.index, self._wanted.places)
+            places = () if self.interface.obstacle else self._wanted.places
+            await self._addresses.keep(self.interface.index, places)
             with trio.move_on_after(inf if self._is_clean and not self._addresses.problem else LOOK_S):
                 await self._new_places.wait()
 

@@ -3,6 +3,8 @@
 Other hosts accept from this host only the addresses that it owns. So its packets to containers need such a source.
 
     lease ──▶ put on the interface ──▶ take off the interface ──▶ release
+
+The leases stay while the interface is missing, so a new interface gets the same addresses.
 """
 
 from __future__ import annotations
@@ -45,9 +47,9 @@ class OwnAddresses:
 
     async def _keep(self, device: int, places: Places) -> None:
         leases = await self._leases()
-        fitting = (lease for lease in leases if device and any(lease.at in span for _, span in places))
+        fitting = (lease for lease in leases if any(lease.at in span for _, span in places))
         kept = {lease.block.family: lease for lease in fitting}
-        self._put(device, [lease.at for lease in kept.values()])
+        self._put(device, [lease.at for lease in kept.values()] if device else [])
         for lease in leases:
             if lease not in kept.values():
                 await self._asker.ask(ReleaseTunnelAddress(lease.lease))

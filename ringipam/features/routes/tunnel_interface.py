@@ -44,6 +44,11 @@ class TunnelInterface:
     def backend(self) -> str:
         return self._device.backend if self._device else ""
 
+    @property
+    def obstacle(self) -> str:
+        """The option with which this host can have no tunnel, or ""."""
+        return against_tunnels(self._config.routes, insecure=self._config.insecure).partition(",")[0]
+
     def move(self, moved: Mapping[Cidr, str]) -> None:
         """Take the prefixes that have another host now. "" stands for no other host."""
         for prefix, host in moved.items():
@@ -59,9 +64,9 @@ class TunnelInterface:
         if self.problem and not is_read_due:
             return
         try:
-            if why := against_tunnels(self._config.routes, insecure=self._config.insecure):
+            if self.obstacle:
                 self.remove()  # an earlier run may have had one, and its address is about to be released
-                raise OSError(f"it runs with {why.partition(',')[0]}")
+                raise OSError(f"it runs with {self.obstacle}")
             with Netlink() as netlink:
                 device = self._bring_up(netlink, paths.mtu, is_read_due)
             if changes := self.peers.changes(self.key, hosts, self._owners, paths.whereabouts, now_s()):
