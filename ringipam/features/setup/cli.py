@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from argparse import Namespace
+from ipaddress import ip_address
 
+from ringipam.errors import RequestError
 from ringipam.model.address import parse_range
-from ringipam.model.config import PORT_DEFAULT, SYSTEM_DATA, check_timeout, peer_endpoint
+from ringipam.model.config import PORT_DEFAULT, SYSTEM_DATA, check_timeout, parse_endpoint, peer_endpoint
 from ringipam.model.names import check_name
 from ringipam.terminal.arguments import JSON, TIMEOUT, YES, Commands, add_command, argument, checked, flag
 
@@ -24,6 +27,20 @@ UNINSTALL = (
     " service is stopped, and what `setup` made or connected is removed. The files of a package stay, and so does a"
     f" configuration that was edited. {SYSTEM_DATA} stays unless --delete-data is given."
 )
+
+
+def check_advertised(text: str) -> None:
+    """Raise RequestError if no other host could dial this endpoint."""
+    host = parse_endpoint(peer_endpoint(text))[0]
+    try:
+        address = ip_address(host)
+    except ValueError:
+        last_label = host.rstrip(".").rpartition(".")[2]
+        if not re.fullmatch(r"[\w.-]+", host) or last_label.isdecimal():
+            raise RequestError(f"neither an address nor a host's name: {text!r}") from None
+        return
+    if address.is_unspecified or address.is_loopback or address.is_multicast:
+        raise RequestError(f"other hosts cannot reach this host at {host}: give its public address")
 
 
 def add_commands(commands: Commands) -> None:
@@ -63,7 +80,7 @@ def add_commands(commands: Commands) -> None:
             "--advertise",
             "HOST[:PORT]",
             "where other hosts reach this host, such as the public address that a cloud maps to it; can be given later",
-            type=checked(peer_endpoint),
+            type=checked(check_advertised),
         ),
         argument(
             "--exclude",

@@ -129,7 +129,8 @@ class _Setup:
             found = {"ranges": ranges, "cluster": status["cluster"], "address": address, "tunnels": in_tunnels}
             lines += connections.next_steps
             if role.kind == "first":
-                there = f"run `ringipam setup {config.name}` there"
+                known_as = options.advertise or config.advertise or config.name
+                there = f"run `ringipam setup {known_as}` there"
                 lines.append(f"to add a host, {there}; it asks for the password in {PASSWORD} here")
             lines.append(f"{config.name} is ready. Its first address (`ringipam release {SETUP}` frees it): {address}")
         result = {

@@ -84,9 +84,11 @@ def test_a_host_advertises_the_given_address_and_does_not_take_it_for_another_ho
         return inside(lab.hosts[1].namespace, lambda: greetings.ask(host.address, contexts)).hello.address
 
     setup = ("setup", "--iprange", "10.9.0.0/16", "--advertise", "203.0.113.11", "203.0.113.11")
-    assert host.json(*setup)["hosts"] == []
+    said, _ = host.start(*setup, "--yes").communicate(timeout=120)
+    assert "to add a host, run `ringipam setup 203.0.113.11` there" in said
     assert advertised() == "203.0.113.11:6783"
-    assert not host.json(*setup)["changed"]
+    again = host.json(*setup)
+    assert (again["changed"], again["hosts"]) == (False, [])
 
     host.json("setup", "--advertise", "203.0.113.12:7000")
     assert advertised() == "203.0.113.12:7000"
