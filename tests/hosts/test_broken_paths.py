@@ -37,6 +37,7 @@ def test_status_warns_if_no_host_has_a_route(make_lab) -> None:
     (warning,) = until("it warns", lambda: [one for one in lab.hosts[0].view("status")["warnings"] if "route" in one])
 
     assert warning.startswith("no routes lead to containers on h2")
+    assert "ringipam tunnels on" in warning
     assert "--routes off" in warning
 
 

@@ -47,7 +47,7 @@ def direct_leg(hop: tuple[int, int] | None, host: str, next_hops: tuple[int, ...
     if next_hops:
         where = f"{host} ({', '.join(map(address_text, next_hops))}) is on no IPv{family} network of this host"
         return Leg(None, f"{where}: run `ringipam tunnels on`, or see docs/routes.md")
-    why = f"{host} keeps no routes itself, or shares no network with the others"
+    why = f"{host} keeps no routes itself, or knows no other host at an address in its own network"
     return Leg(None, f"{why}: for hosts in different networks, run `ringipam tunnels on`, or see docs/routes.md")
 
 

@@ -40,6 +40,7 @@ class MissingRoutes:
         overdue = sorted(host for host, since_s in self._since_s.items() if since_s + MISSING_S <= now_s)
         if hosts := names_text(overdue):
             yield (
-                f"no routes lead to containers on {hosts}: see `ringipam routes`. If the hosts need no routes, start"
-                " all of them with --routes off. They then keep no routes, and open no firewall for containers"
+                f"no routes lead to containers on {hosts}: see `ringipam routes`. Hosts in different networks need"
+                " `ringipam tunnels on`. If the hosts need no routes, start all of them with --routes off. They then"
+                " keep no routes, and open no firewall for containers"
             )
