@@ -19,9 +19,9 @@ import json
 import os
 import re
 import shutil
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import ip_network
 from itertools import takewhile
 
 from ringipam.kernel.opening import Opening
@@ -180,8 +180,6 @@ def _keeping_sources(name: str, wanted: Opening) -> Chains:
     """
     ways = ["-m conntrack ! --ctstate DNAT"]
     ways += [f"-i {ROUTED} {leaving} {UNMARKED}" for leaving in _through("-o", wanted.devices)]
-    local = f"-i {ROUTED} -o {ROUTED} {UNMARKED}"
-    not_to_unrouted = [f"-d {part} -j RETURN" for part in wanted.unrouted]
     entering = [f"-o {wanted.tunnel} {test}" for test in MASQUERADED] if wanted.tunnel else []
     return {
         name: [
@@ -189,28 +187,33 @@ def _keeping_sources(name: str, wanted: Opening) -> Chains:
             *(f"-s {part} {way} -j MASQUERADE" for way in entering for part in wanted.unrouted),
             *(f"-s {part} -j RETURN" for part in wanted.unrouted),
             *(f"-s {managed} {way} -j {name}-TO" for way in ways for managed in wanted.ranges),
-            *(f"-s {managed} ! -d {managed} {local} -j {name}-TO" for managed in wanted.ranges),
-            *(f"-s {managed} -d {managed} {local} -j {name}-OTHER" for managed in wanted.ranges),
+            *(f"-s {managed} -i {ROUTED} -o {ROUTED} {UNMARKED} -j {name}-OTHER" for managed in wanted.ranges),
             *(f"-s {managed} -j RETURN" for managed in wanted.ranges if entering),
             *(f"{way} -j MASQUERADE" for way in entering),
         ],
-        f"{name}-TO": [*not_to_unrouted, *(f"-d {managed} -j ACCEPT" for managed in wanted.ranges)],
-        f"{name}-OTHER": [*not_to_unrouted, *(f"{test} -j ACCEPT" for test in _differences(wanted.ranges))],
+        f"{name}-TO": [
+            *(f"-d {part} -j RETURN" for part in wanted.unrouted),
+            *(f"-d {managed} -j ACCEPT" for managed in wanted.ranges),
+        ],
+        f"{name}-OTHER": [f"{test} -j {name}-TO" for managed in wanted.ranges for test in _differences(managed)],
     }
 
 
-def _differences(ranges: Sequence[Cidr]) -> Iterator[str]:
-    """Yield tests, of which one holds if source and destination are different addresses of one range.
+def _differences(managed: Cidr) -> Iterator[str]:
+    """Yield tests, of which at least one holds unless source and destination are the same address.
 
-    They go bit by bit, as iptables cannot compare two fields. `-m bpf` could, but not every kernel has it, and `nft`
-    cannot load a saved ruleset that uses it.
+    iptables cannot compare two fields. But each bit halves the range: 10.32.0.1/255.255.0.1 is the odd half of
+    10.32.0.0/16. Two addresses differ if some half has only one of them. `-m bpf` could compare them, but not every
+    kernel has it, and `nft` cannot load a saved ruleset that uses it.
+
+    iptables-nft 1.8.7 can ignore a mask from its first zero byte on. So each mask begins with that of the range.
     """
-    widest = max(ranges, key=lambda managed: managed.size)
-    address = IPv4Address if widest.family == 4 else IPv6Address
-    for bit in range(widest.size.bit_length() - 1):
-        mask = address(1 << bit)
-        yield f"-s {mask}/{mask} ! -d {mask}/{mask}"
-        yield f"! -s {mask}/{mask} -d {mask}/{mask}"
+    network = ip_network(str(managed))
+    for place in range(network.max_prefixlen - network.prefixlen):
+        bit = 1 << place
+        half = f"{network.network_address + bit}/{network.netmask + bit}"
+        yield f"-s {half} ! -d {half}"
+        yield f"! -s {half} -d {half}"
 
 
 def _accepting(name: str, table: str, wanted: Opening, separations: Iterable[str]) -> Chains:

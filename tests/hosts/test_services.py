@@ -21,26 +21,31 @@ from ringipam.model.address import parse_cidr
 pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "iptables")]
 
 PLACES = {
-    4: {"range": "10.32.0.0/16", "lan": "192.168.77.0/24", "services": "10.96.0.0/24"},
-    6: {"range": "fd32::/112", "lan": "fd77::/64", "services": "fd96::/120"},
+    4: {"range": "10.32.0.0/16", "lan": "192.168.77.0/24", "services": "10.96.0.0/24", "public": "172.30.0.0/24"},
+    6: {"range": "fd32::/112", "lan": "fd77::/64", "services": "fd96::/120", "public": "fd30::/64"},
 }
 SUBNETS = "client", "near", "bridged", "far", "unrouted"
 """Each has 256 addresses of the range. The first three are on h1, and the others on h2."""
+BRIDGES = {"bridged": "dk0", "visitor": "wan0"}
 PORT, NODE_PORT = 80, 30080
 OPEN_S, CLOSED_S = 20.0, 0.3
 """How long to wait for a connection that should succeed, and for one that should not."""
 
 
 class Site:
-    """Two hosts with addresses of one family. h1 translates, and the switch is the outside."""
+    """Two hosts with addresses of one family. h1 translates, and the switch is the outside.
+
+    A visitor from the outside comes through a second card of h1.
+    """
 
     def __init__(self, lab: Lab, family: int, closing: ExitStack) -> None:
         self.h1, h2 = lab.hosts
         self.family = family
         self.ip = nftables.PROTOCOLS[family]
         self.iptables = partial(run, *self.h1.inside, firewall.PROGRAMS[family], "-w")
-        managed, lan, services = map(ip_network, PLACES[family].values())
+        managed, lan, services, public = map(ip_network, PLACES[family].values())
         self.subnets = dict(zip(SUBNETS, managed.subnets(8), strict=False))
+        self.subnets["visitor"] = public
         self.service = str(services[10])
         self.namespaces = {"h1": self.h1.namespace, "h2": h2.namespace, "outside": lab.switch}
         self.addresses = {"h1": str(lan[1]), "h2": str(lan[2]), "outside": str(lan[250])}
@@ -49,8 +54,8 @@ class Site:
             self._shell(namespace, f"{script}; sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1")
         # h1 must route what it sends back to the switch, although its card is in a bridge.
         self._shell(self.h1.namespace, f"sysctl -eqw net.bridge.bridge-nf-call-{firewall.PROGRAMS[family]}=0")
-        self._shell(self.h1.namespace, "ip link add dk0 up type bridge")
-        for name in SUBNETS[:3]:
+        self._shell(self.h1.namespace, "ip link add dk0 up type bridge; ip link add wan0 up type bridge")
+        for name in *SUBNETS[:3], "visitor":
             self._start(name, self.h1, h2)
         for name in SUBNETS[3:]:
             self._start(name, h2, self.h1)
@@ -58,7 +63,7 @@ class Site:
         self._servers = {name: closing.enter_context(inside(at, self._listen)) for name, at in self.namespaces.items()}
         unrouted = parse_cidr(str(self.subnets["unrouted"]))
         self._opening = Opening(6783, [parse_cidr(str(managed))], [], ["br0"], [unrouted])
-        for name in SUBNETS:
+        for name in self.subnets:
             until(f"{name} is connected", partial(self.source_seen, "client", name, self.addresses[name]))
 
     def _shell(self, namespace: str, script: str) -> None:
@@ -66,7 +71,7 @@ class Site:
 
     def _start(self, name: str, host: Host, other: Host) -> None:
         subnet = self.subnets[name]
-        bridge = "dk0" if name == "bridged" else ""
+        bridge = BRIDGES.get(name, "")
         device = bridge or f"veth{len(host.containers)}"
         self.addresses[name] = str(subnet[2])
         self.namespaces[name] = host.start_container(f"{subnet[2]}/{subnet.prefixlen}", bridge=bridge)
@@ -106,12 +111,12 @@ class Site:
         assert source, f"{client} does not reach {endpoint}"
         return source == self.addresses[client]
 
-    def node_port_answers(self, endpoint: str, wait_s: float) -> bool:
+    def node_port_answers(self, endpoint: str, wait_s: float, client: str = "outside") -> bool:
         """The answer must come back through h1, so h1 masquerades."""
         after = "chain after { type nat hook postrouting priority srcnat; ct status dnat masquerade; }"
         with self.translating(f"tcp dport {NODE_PORT}", endpoint):
             nft(self.h1, f"table {self.ip} kube-proxy {{ {after}; }}")
-            return bool(self.source_seen("outside", endpoint, self.addresses["h1"], NODE_PORT, wait_s))
+            return bool(self.source_seen(client, endpoint, self.addresses["h1"], NODE_PORT, wait_s))
 
 
 @pytest.fixture(scope="module", params=[4, 6], ids=["IPv4", "IPv6"])
@@ -182,6 +187,7 @@ def test_a_node_port_passes_a_policy_of_drop_only_to_containers(site: Site, kind
     with policy_of_drop(site, kind):
         assert site.node_port_answers("near", OPEN_S)
         assert site.node_port_answers("far", OPEN_S)
+        assert site.node_port_answers("far", OPEN_S, client="visitor")
         assert not site.node_port_answers("unrouted", CLOSED_S)
         assert not site.node_port_answers("h2", CLOSED_S)
         assert not site.source_seen("outside", "far", site.addresses["far"], wait_s=CLOSED_S)
