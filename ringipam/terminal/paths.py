@@ -1,8 +1,8 @@
 """Tests the way to the other hosts without a container, for `setup` and `routes --check`.
 
 A ping goes from a lease of this host to the other host's own address. The request has a source of the cluster, and
-the answer has a destination of the cluster, which the other host must route here. So one ping tests both directions.
-With tunnels, a handshake shows that the way is open.
+the answer has a destination of the cluster, which the other host must route here. Only the other host's own test shows
+whether that host may send from addresses of the cluster. With tunnels, a handshake shows that the way is open.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ WAIT_S = 6.0
 HANDSHAKES_S = 15.0
 """WireGuard repeats a handshake after 5 s."""
 AGAIN_S = 0.3
-NO_PINGS = "it answers no pings: allow ICMP between the hosts, also in a cloud's firewall, and test again"
+NO_PINGS = "it answers no pings: if it is running, allow ICMP between the hosts, also in a cloud's firewall"
 
 
 class Path(NamedTuple):

@@ -170,7 +170,7 @@ def curl(machine: Machine, *arguments: str) -> str:
 
 
 def test_the_last_step_of_the_installation_passes_and_status_is_clean(cluster: Cluster) -> None:
-    assert re.search(r"node\d +ok: ", cluster.shell(CHECK))
+    assert sorted(re.findall(r"(node\d) +ok: ", cluster.shell(CHECK))) == ["node1", "node2"]
     for machine in cluster.machines:
         assert ask(cluster, machine, "status")["warnings"] == []
 
