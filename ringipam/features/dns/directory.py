@@ -4,8 +4,8 @@ It asks each member every few seconds for what is new, and the member pushes cha
 from one version to the next, or replaced as a whole. The table of a silent member stays until the member is removed.
 
 A member often stays silent because it is overloaded. So each further question waits longer, and none goes through all
-neighbours of a dense mesh. Only a new link to the member brings a question at once: the last one may have been lost
-with the old link, or the member has restarted.
+neighbours of a dense mesh. Only a sign that the member has restarted or was cut off brings a question at once: a new
+link, its own question about its history, or a probe from a new process.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.core.settings import name_of
+from ringipam.core.wire.links import RecallQuery
+from ringipam.core.wire.members import Ack, Ping
 from ringipam.features.dns.messages import PROTOCOL, RECORDS_MAX, NamesChanged, NamesPage, NamesWanted, Record
 from ringipam.features.dns.names import names_of, relative
 from ringipam.features.dns.publisher import Publisher
@@ -61,6 +63,8 @@ class _Table:
     unanswered: int = 0
     link: int | None = None
     """The last link over which the member was asked."""
+    process: str = ""
+    """The nonce of the member's process, as its last probe or answer to a probe has shown it."""
     first_ask_ms: int = 0
     """Until then, the first question waits for a link."""
 
@@ -106,7 +110,13 @@ class Directory(Part):
         self._given.on_change.append(self._addresses_renamed)
 
     def messages(self) -> Messages:
-        return {NamesChanged: self._received, NamesPage: self._received}
+        return {
+            NamesChanged: self._received,
+            NamesPage: self._received,
+            RecallQuery: self._asked_to_recall,
+            Ping: self._probed,
+            Ack: self._probed,
+        }
 
     def verbs(self) -> Verbs:
         return {ServeNames: self._serve, ShowNames: self._show}
@@ -255,6 +265,23 @@ class Directory(Part):
             table.link = link
             table.unanswered = 0
             self._ask(peer, table)
+
+    def _asked_to_recall(self, peer: str, query: RecallQuery) -> None:
+        if (table := self._tables.get(peer)) is not None:
+            self._ask_after_restart(peer, table)
+
+    def _probed(self, peer: str, probe: Ping | Ack) -> None:
+        """A restarted member asks only those hosts about its history with which it has exchanged no probe yet."""
+        table = self._tables.get(peer)
+        if table is not None and probe.position is not None and probe.position.nonce != table.process:
+            table.process = probe.position.nonce
+            self._ask_after_restart(peer, table)
+
+    def _ask_after_restart(self, peer: str, table: _Table) -> None:
+        """Ask a member without a link in the next tick, as a new process pushes nothing until it is asked."""
+        if table.nonce and not self._links.has_link(peer):
+            table.unanswered = 0
+            table.asked_ms = -ASK_MS
 
     def _note_complete(self) -> None:
         if not self._is_complete:

@@ -12,6 +12,8 @@ from support.verbs import answer, restart, submit, until, warnings
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.members.routing import FLOOD_MAX, LINKED_WANTED
 from ringipam.core.settings import name_of
+from ringipam.core.wire.links import RecallQuery
+from ringipam.core.wire.members import Ack, Ping
 from ringipam.features.dns import directory, publisher
 from ringipam.features.dns.messages import NamesChanged, NamesPage, NamesWanted
 from ringipam.features.dns.requests import AwaitNamesWanted, ServeNames
@@ -181,6 +183,22 @@ def test_a_host_that_has_restarted_is_asked_as_soon_as_it_has_a_link() -> None:
     world.run_for(1_500)
 
     assert {question.target for question in sent} == {"h2"}
+
+
+@pytest.mark.parametrize("lost", [{RecallQuery}, {Ping, Ack}], ids=["by a probe", "by its question"])
+def test_a_name_of_a_restarted_host_reaches_a_host_without_a_link_within_two_seconds(lost: set[type]) -> None:
+    world = with_unlinked_pair()
+    lookups = serve(world, "h1")
+    until(world, lambda: lookups.is_complete, directory.COMPLETE_MS)
+    world.network.unsaid = frozenset({NamesWanted})
+    world.run_for(2 * directory.ASK_MS)  # two questions are lost, so the next pause is long
+    world.network.unsaid = frozenset(lost)
+
+    restart(world, "h2")
+    world.run_for(publisher.START_MS)
+    name = start(world, "h2", 1)
+
+    until(world, lambda: bool(lookups.addresses(name)), 2_000)
 
 
 @pytest.mark.slow
