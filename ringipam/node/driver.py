@@ -10,6 +10,7 @@ from typing import assert_never
 import trio
 from msgspec import Struct
 
+from ringipam.api.defaults import ShowPreferred
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leases, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.core.events import (
@@ -42,7 +43,7 @@ from ringipam.node.watches import Watch
 
 logger = get_logger()
 LEVELS = logging.getLevelNamesMapping()
-FREQUENT = frozenset((Allocate, AllocateAll, ClaimAddress, Leases, Release))
+FREQUENT = frozenset((Allocate, AllocateAll, ClaimAddress, Leases, Release, ShowPreferred))
 """These requests do not pay for the watches. The next message or timer shows what they have changed."""
 
 

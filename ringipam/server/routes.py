@@ -76,11 +76,15 @@ class Router:
     def __init__(self, routes: Sequence[Route]) -> None:
         self._literal = {(route.method, route.path): route for route in routes if "{" not in route.path}
         self._parameters = {route.path: in_path(route.path) for route in routes}
-        self._shapes: dict[re.Pattern[str], dict[str, Route]] = {}
+        self._shapes: dict[str, dict[re.Pattern[str], dict[str, Route]]] = {}
+        """First segment → the shapes of the paths that begin with it → method → route."""
         for route in sorted(routes, key=lambda route: "{" not in route.path):  # `_literal` finds the others
             shape = re.compile(re.sub(r"{\w+}", "([^/]+)", route.path))
-            assert route.method not in self._shapes.get(shape, {}), f"two routes for {route.method} {route.path}"
-            self._shapes.setdefault(shape, {})[route.method] = route
+            first = _first_segment(route.path)
+            assert "{" not in first, f"{route.path} begins with a parameter"
+            by_method = self._shapes.setdefault(first, {}).setdefault(shape, {})
+            assert route.method not in by_method, f"two routes for {route.method} {route.path}"
+            by_method[route.method] = route
 
     def find(self, method: str, path: str) -> tuple[Route, dict[str, str]]:
         """Return the route and its decoded path parameters.
@@ -92,13 +96,17 @@ class Router:
         if (route := self._literal.get((method, path))) is not None:
             return route, {}
         allowed: set[str] = set()
-        for shape, routes in self._shapes.items():
+        for shape, routes in self._shapes.get(_first_segment(path), {}).items():
             if (match := shape.fullmatch(path)) is None:
                 continue
             if (route := routes.get(method)) is not None:
                 return route, dict(zip(self._parameters[route.path], map(_decode, match.groups()), strict=True))
             allowed |= routes.keys()
         raise NoRouteError(", ".join(sorted(allowed)))
+
+
+def _first_segment(path: str) -> str:
+    return path[1:].partition("/")[0]
 
 
 def _decode(segment: str) -> str:

@@ -135,15 +135,7 @@ class Listings(Part):
             return
         if verb.id and (meant := holder_meant(self, verb.id)) != verb.id:
             verb = replace(verb, id=meant)
-        lasting = self.register.of(verb.id) if verb.id is not None else self.register.held_within()
-        if verb.id is None and not verb.cluster:
-            lasting = [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]
-        if verb.id is None or verb.cluster:  # these stay only here until their range is added
-            outside = (lease for lease in self.holders.reserved() if self.ranges.of(lease.at) is None)
-            lasting = [*lasting, *(lease for lease in outside if verb.id in (None, lease.id))]
-        if verb.id is not None and verb.own:
-            lasting = list(filter(self.holders.is_meant, lasting))
-        own = [*(self.leases.of(verb.id) if verb.id is not None else self.leases), *map(as_claimed, lasting)]
+        own = self._all_leases(verb) if verb.id is None else self._leases_of(verb.id, verb)
         if (where := self._where(verb)) != EVERY_LEASE:
             own = list(filter(where.predicate(), own))
         if not verb.cluster:
@@ -159,6 +151,24 @@ class Listings(Part):
         for peer in reachable:
             self.fetch(peer, peer, partial(self._take, request, peer), where)
         self.find(partial(self._use_replicas, request))
+
+    def _all_leases(self, verb: Leases) -> list[Lease]:
+        lasting = self.register.held_within()
+        if not verb.cluster:
+            lasting = [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]
+        return [*self.leases, *map(as_claimed, [*lasting, *self._outside_ranges()])]
+
+    def _leases_of(self, holder: str, verb: Leases) -> list[Lease]:
+        lasting = self.register.of(holder)
+        if verb.cluster:
+            lasting = [*lasting, *(lease for lease in self._outside_ranges() if lease.id == holder)]
+        if lasting and verb.own:
+            lasting = list(filter(self.holders.is_meant, lasting))
+        return [*self.leases.of(holder), *map(as_claimed, lasting)]
+
+    def _outside_ranges(self) -> list[Lease]:
+        """The reserved leases that stay only here until their range is added."""
+        return [lease for lease in self.holders.reserved() if self.ranges.of(lease.at) is None]
 
     def _is_early(self, verb: Leases) -> bool:
         """Whether the answer could show lasting leases that have changed while this host was off."""

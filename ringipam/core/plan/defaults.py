@@ -52,6 +52,8 @@ class Defaults(Part):
         Clients name these subnets in their requests, or only the first.
         """
         subnets = tuple(dict.fromkeys(source.subnet for source in self.ranges.default))
+        if len(subnets) < 2:
+            return subnets
         taken = {pool.subnet for pool in self.pools.all.values() if not pool.managed}
         taken.update(lease.block for one in subnets if (lease := self.leases.block_over(one.start)) is not None)
         return tuple(one for one in subnets if one not in taken) or subnets

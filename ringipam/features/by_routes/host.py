@@ -15,6 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Apply, Leave, Rejoin
+from ringipam.api.defaults import ShowPreferred
 from ringipam.api.host import CheckGateway, UnverifiedError
 from ringipam.api.leases import (
     AllLeased,
@@ -111,7 +112,7 @@ class ByRoutesAsker:
             case AllocateAll():
                 if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
                     return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
-            case Leases():  # it is frequent, and no case below is for it
+            case Leases() | ShowPreferred():  # these are frequent, and no case below is for them
                 pass
             case Why():
                 return await _with_routes(await answer_to(self._asker, verb), verb.address)

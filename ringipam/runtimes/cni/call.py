@@ -33,6 +33,8 @@ NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.\-]*")
 NAME_LENGTH_MAX = LABEL_LENGTH_MAX - len("ringipam.network")
 INTERFACE_LENGTH_MAX = 15
 """The kernel's IFNAMSIZ, without the zero byte."""
+NOT_IN_INTERFACES = frozenset("/: ")
+"""All other white space is not printable."""
 
 CONFIGS_CACHED = 8
 """Most calls repeat the configuration of an earlier one."""
@@ -102,7 +104,7 @@ def check_names(call: Call) -> None:
         )
     interface = call.interface
     fits = 1 <= len(interface.encode()) <= INTERFACE_LENGTH_MAX and interface not in (".", "..")
-    if not fits or not interface.isprintable() or any(char in "/:" or char.isspace() for char in interface):
+    if not fits or not interface.isprintable() or not NOT_IN_INTERFACES.isdisjoint(interface):
         raise CniError(
             BAD_ENVIRONMENT,
             f"CNI_IFNAME has 1 to {INTERFACE_LENGTH_MAX} bytes, none of them '/', ':' or a space, and is not '.' or"

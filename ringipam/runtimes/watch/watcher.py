@@ -127,8 +127,9 @@ class Watcher:
 
 def _requests(verb: Verb) -> list[Allocate | AllocateBlock | ClaimAddress]:
     """Return the requests for addresses or blocks in a verb."""
-    requests = verb.requests if isinstance(verb, AllocateAll) else [verb]
-    return [request for request in requests if isinstance(request, (Allocate, AllocateBlock, ClaimAddress))]
+    if isinstance(verb, AllocateAll):
+        return list(verb.requests)
+    return [verb] if isinstance(verb, (Allocate, AllocateBlock, ClaimAddress)) else []
 
 
 class _Watch:
