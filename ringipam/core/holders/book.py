@@ -43,7 +43,8 @@ def scan(leases: SortedDict, after: str, where: LeaseFilter, size: int) -> tuple
         lease, after = leases[number], number
         if accepts(lease):
             found.append(lease)
-    return found, after if leases.bisect_right(after) < len(leases) else ""
+    has_more = leases.bisect_right(after) < len(leases)
+    return found, (after if has_more else "")
 
 
 def leases_within(leases: SortedDict, span: LeaseSpan) -> list[Lease]:
@@ -92,13 +93,13 @@ def first_number(block: Lease) -> str:
     return block.repeats or block.lease
 
 
-def exclude_each_other(one: Lease, other: Lease) -> bool:
+def exclude_each_other(first: Lease, second: Lease) -> bool:
     """Whether two leases cover a common address, and must not both exist.
 
     A block and one of its containers may both exist. The container must have asked for an address of the block, after
     the block was leased. A block of spare addresses has no containers.
     """
-    if Range(*one.span).intersect(Range(*other.span)) is None:
+    if Range(*first.span).intersect(Range(*second.span)) is None:
         return False
     return not any(
         block.class_ == BLOCK
@@ -107,13 +108,13 @@ def exclude_each_other(one: Lease, other: Lease) -> bool:
         and single.class_ not in LASTING
         and single.lease > first_number(block)
         and block.block.range.covers(single.block.range)
-        for block, single in ((one, other), (other, one))
+        for block, single in ((first, second), (second, first))
     )
 
 
 def _added(same_id: tuple[Lease, ...], lease: Lease) -> tuple[Lease, ...]:
     if OVERTAKEN in same_id[-1].labels and OVERTAKEN not in lease.labels:
-        at = bisect(same_id, False, key=lambda one: OVERTAKEN in one.labels)
+        at = bisect(same_id, False, key=lambda known: OVERTAKEN in known.labels)
         return *same_id[:at], lease, *same_id[at:]
     return *same_id, lease
 
@@ -183,7 +184,7 @@ class LeaseBook:
     def replace(self, lease: Lease) -> None:
         """Replace the lease with the same number, address and id. Only a container's lease can change its class."""
         self.by_number[lease.lease] = self._by_address[lease.at] = lease
-        self._by_id[lease.id] = tuple(lease if of.lease == lease.lease else of for of in self._by_id[lease.id])
+        self._by_id[lease.id] = tuple(lease if known.lease == lease.lease else known for known in self._by_id[lease.id])
         self.changed.setdefault(lease.lease, False)
         self.is_urgent |= lease.class_ == STATIC
         if lease.class_ in LASTING:
@@ -222,8 +223,9 @@ class LeaseBook:
     def not_asked_after(self, at_ms: int) -> Iterator[Lease]:
         """The leases that no repeated request can have got after this time."""
         asked = self.last_asked()
-        known = self if asked.get(ANY_LEASE, at_ms) <= at_ms else ()
-        return (lease for lease in known if asked.get(lease.lease, at_ms) <= at_ms)
+        if asked.get(ANY_LEASE, at_ms) > at_ms:
+            return iter(())
+        return (lease for lease in self if asked.get(lease.lease, at_ms) <= at_ms)
 
     def last_asked(self) -> dict[str, int]:
         """`asked` for the whole life of this process."""
@@ -264,8 +266,8 @@ class LeaseBook:
         if not self._blocks:
             return []
         over = self.block_over(subnet.start)
-        is_its = over is not None and over.block.range.covers(subnet) and not spare_pool(over.id)
-        return [] if is_its else self.in_blocks(*subnet)
+        is_for_that_block = over is not None and over.block.range.covers(subnet) and not spare_pool(over.id)
+        return [] if is_for_that_block else self.in_blocks(*subnet)
 
     def unavailable(self, source: Source, taken: Iterable[int] = ()) -> list[Range]:
         """The addresses of a source that a request must not get: those in blocks, excluded by it, or `taken`."""

@@ -26,10 +26,12 @@ def of_earlier_boot(state: State, wanted: Sequence[Range]) -> str:
     for lease in islice(leases, COUNTED_MAX):
         if (boot := lease.labels.get(BOOT)) is not None:
             is_old = boot != settings.boot_id and ASKED_FOR not in lease.labels
-            by_cni += is_old and any(lease.at in one for one in wanted)
+            if is_old and any(lease.at in span for span in wanted):
+                by_cni += 1
         elif has_rebooted and lease.class_ == CONTAINER and not is_gateway_id(lease.id):
             is_old = lease.since.timestamp() < settings.started_ms // 1000 and lease.lease not in leases.asked
-            others += is_old and any(lease.at in one for one in wanted)
+            if is_old and any(lease.at in span for span in wanted):
+                others += 1
 
     def held(count: int) -> str:
         least = "at least " if len(leases) > COUNTED_MAX else ""

@@ -108,7 +108,7 @@ class Holders:
     def configured_within(self, start: int, end: int) -> list[Range]:
         """The virtual addresses that are up here without a lease, as their range is new.
 
-        They are never granted (V6).
+        They are never granted (S37).
         """
         unleased = (at for at in self.configured if start <= at < end and self._register.at(at) is None)
         return list(to_ranges(sorted(unleased)))
@@ -136,7 +136,9 @@ class Holders:
     def beside_machines(self) -> list[int]:
         """The addresses of machines that a container or block of this host has too. All DHCP servers are told."""
         lasting = (lease for span in self._possession.in_conflict for lease in self._register.held_within(*span))
-        return [one.at for one in lasting if one.class_ == MACHINE and self._leases.covering(one.at) is not None]
+        return [
+            lease.at for lease in lasting if lease.class_ == MACHINE and self._leases.covering(lease.at) is not None
+        ]
 
     def offered_to_another(self, address: int, holder: str) -> Registration | None:
         """Return the removal of a machine that may still use an address, unless `holder` is that machine again."""
@@ -191,7 +193,8 @@ class Holders:
     def check_no_stranger(self, address: int, *, is_named: bool, is_new: bool) -> None:
         """Raise an error if a stranger uses the address that a holder chose outside the ranges (S37)."""
         need = None if is_named else self._unleased.needed.get(address)
-        if user := (self.stranger(address) or need) if is_new else self.own_of_another(address):
+        user = (self.stranger(address) or need) if is_new else self.own_of_another(address)
+        if user:
             raise InUseError(f"{address_text(address)} is used by {user}, which has no lease")
 
     def check_undisputed(self, lease: Lease, address: int) -> None:
@@ -227,7 +230,8 @@ class Holders:
 
         The holder has waited for the routes of others, so the plan may have changed since it chose.
         """
-        shown, left_ms = address_text(address), self._unleased.expected_ms.get(address, 0) - self._effects.now
+        shown = address_text(address)
+        left_ms = self._unleased.expected_ms.get(address, 0) - self._effects.now
         if left_ms > 0 and not (is_named and self.is_pool_gateway(address)):  # the router of a pool can be claimed
             wait = age_text(left_ms / 1000 + 1)
             raise InUseError(f"{shown} was just asked for as a gateway or for a group: try again in {wait}")
@@ -260,8 +264,11 @@ class Holders:
         After a reboot, this host gives up its addresses by routes if others have got them meanwhile. Once the addresses
         lie in a range, it would keep them.
         """
-        leases = self.leases_within(*new) if self._effects.now < self._returned_ms else ()
-        for lease in (one for one in leases if one.ticket and one.class_ != STATIC):
+        if self._effects.now >= self._returned_ms:
+            return ""
+        for lease in self.leases_within(*new):
+            if not lease.ticket or lease.class_ == STATIC:
+                continue
             if lease.lease in self._leases.asked:
                 continue  # it was won or asked for again since the start
             if self.is_learning:
@@ -277,7 +284,9 @@ class Holders:
 
     def check_hardware(self, address: int, holder: str) -> None:
         """Raise an error if DHCP would give a machine an address that other hardware has (S37)."""
-        mac, found, shown = self._dhcp_mac(address, holder), self._unleased.taken.get(address), address_text(address)
+        mac = self._dhcp_mac(address, holder)
+        stranger = self._unleased.taken.get(address)
+        shown = address_text(address)
         if not mac:
             return
         if address in self._unleased.own and self._is_other_hardware(mac):
@@ -286,9 +295,11 @@ class Holders:
                 " that MAC address, or take the address off this host"
             )
         cards = mac, *self._cards(machine_of(holder))
-        if found is not None and not found.answer.startswith(cards) and self._unleased.user(address) == found.answer:
+        if stranger is None or stranger.answer.startswith(cards):
+            return
+        if self._unleased.user(address) == stranger.answer:
             raise InUseError(
-                f"{shown} is used by {found.answer}, and {holder} has {mac}. If that is the same machine, name it by"
+                f"{shown} is used by {stranger.answer}, and {holder} has {mac}. If that is the same machine, name it by"
                 " the MAC address that answers"
             )
 
@@ -316,11 +327,12 @@ class Holders:
         Groups are left out, as the host of a group reports the address while it is up. A holder that has a new lease of
         the same addresses is left out too.
         """
-        rivals = (one for one in self._displaced.within(start, end) if one.class_ != GROUP)
+        rivals = (rival for rival in self._displaced.within(start, end) if rival.class_ != GROUP)
         return [
             rival
             for rival in rivals
-            if is_nameless(rival) or all((one.id, one.span) != (rival.id, rival.span) for one in self.held(*rival.span))
+            if is_nameless(rival)
+            or all((lease.id, lease.span) != (rival.id, rival.span) for lease in self.held(*rival.span))
         ]
 
     def held_at(self, start: int, end: int) -> list[Lease]:
@@ -335,7 +347,7 @@ class Holders:
         return [lease for lease in self._leases if start <= lease.at < end]
 
     def may_return(self, lease: Lease) -> bool:
-        """Whether this peer may answer a request with a lease that it has already (safety.md S2, S27)."""
+        """Whether this peer may answer a request with a lease that it has already (safety.md S27)."""
         if self._history.on_hold or self._possession.in_conflict.first(*lease.span) is not None:
             return False
         if self._possession.possesses(*lease.span):
@@ -384,7 +396,9 @@ class Holders:
     def held_of_former_peers(self, start: int, end: int) -> list[Range]:
         """The addresses of `[start, end)` that this host leases, while a former peer of its own still owns them."""
         owned = (piece for peer in self._former.peers for piece in self._possession.ring.ranges_of(peer, start, end))
-        held = ((piece, one) for piece in owned for one in self.held(*piece) if one.lease in self._leases.by_number)
+        held = (
+            (piece, lease) for piece in owned for lease in self.held(*piece) if lease.lease in self._leases.by_number
+        )
         return [part for piece, lease in held if (part := lease.span.intersect(Range(*piece))) is not None]
 
     def is_former_peer(self, peer: str) -> bool:
@@ -396,14 +410,16 @@ class Holders:
 
     def owned_elsewhere(self) -> dict[Range, Lease]:
         """Leased addresses that this peer does not own, for example after a rejoin."""
-        in_blocks = (piece for one in self._ranges.all for piece in self._leases.in_blocks(*one.range))
+        in_blocks = (piece for cidr in self._ranges.all for piece in self._leases.in_blocks(*cidr.range))
         leased = merged((*self.leased_in_ranges(), *in_blocks))
         elsewhere = Intervals(difference(leased, self._possession.ring.ranges_of(self._me)))
+        if not elsewhere:
+            return {}
         found: dict[Range, Lease] = {}
-        for lease in self._leases if elsewhere else ():
+        for lease in self._leases:
             pieces = list(elsewhere.within(*lease.span))
             if lease.class_ == BLOCK:  # single leases in it are claimed on their own
-                inside = (Range(*one.span) for one in self.leases_within(*lease.span) if one is not lease)
+                inside = (Range(*single.span) for single in self.leases_within(*lease.span) if single is not lease)
                 pieces = difference(pieces, inside)
             # Each owner is asked for its part.
             owned = (segment for piece in pieces for segment in self._possession.ring.segments(*piece))

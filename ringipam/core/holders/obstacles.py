@@ -61,10 +61,8 @@ class Obstacles:
             if not pieces:
                 reasons.append(self._state.pools.refusal(source.subnet))
                 continue
-            if (
-                self._state.table.space.pick_from(difference(pieces, self._state.leases.unavailable(source)))
-                is not None
-            ):
+            allowed = difference(pieces, self._state.leases.unavailable(source))
+            if self._state.table.space.pick_from(allowed) is not None:
                 return ""
             holders = self.owners(issuable, None)
             if any(holder["state"] == HAS_FREE for holder in holders):
@@ -125,7 +123,7 @@ class Obstacles:
             return "some are in doubt: see `ringipam conflicts`"
         if self._state.table.space.has_strict_rest(*wanted):
             return REFUSALS[Denial.RESTING]
-        has_strangers = sum(one.size for one in self._state.table.without_strangers([wanted])) < wanted.size
+        has_strangers = sum(piece.size for piece in self._state.table.without_strangers([wanted])) < wanted.size
         return STRANGERS if has_strangers and self._state.table.space.count_free(*wanted) else REFUSALS[Denial.NO_SPACE]
 
     def _expected_answer(self, peer: str, wanted: Range) -> str:
@@ -141,7 +139,7 @@ class Obstacles:
         member = self._state.members.get(peer)
         free = member.free_in(within) if member is not None else 0
         if free and member is not None and self._state.pools.all and within is not None:
-            free = sum(one.free for one in member.usage if one.cidr == within)  # the rest belongs to pools
+            free = sum(area.free for area in member.usage if area.cidr == within)  # the rest belongs to pools
         return HAS_FREE if free else REFUSALS[Denial.NO_SPACE]
 
 
@@ -149,9 +147,13 @@ def holders_text(holders: list[dict[str, object]]) -> str:
     """Of many owners, name those that may have free addresses, the largest first. The error's details have all."""
     full = REFUSALS[Denial.NO_SPACE]
     if len(holders) > OWNERS_MAX + 1:
-        holders = sorted(holders, key=lambda one: (one["state"] == full, -cast("int", one["owned"])))
-        holders, others = holders[:OWNERS_MAX], holders[OWNERS_MAX:]
-        owned, count = sum(cast("int", one["owned"]) for one in others), sum(one["state"] == full for one in others)
-        state = full if count == len(others) else f"{full} on {count} of them"
-        return f"{holders_text(holders)}, and {len(others)} more hosts own {owned}" + (f" ({state})" if count else "")
-    return ", ".join(f"{h['host']} owns {h['owned']} ({h['state']})" for h in holders)
+        holders = sorted(holders, key=lambda holder: (holder["state"] == full, -cast("int", holder["owned"])))
+        named, others = holders[:OWNERS_MAX], holders[OWNERS_MAX:]
+        owned = sum(cast("int", holder["owned"]) for holder in others)
+        text = f"{holders_text(named)}, and {len(others)} more hosts own {owned}"
+        full_count = sum(holder["state"] == full for holder in others)
+        if not full_count:
+            return text
+        state = full if full_count == len(others) else f"{full} on {full_count} of them"
+        return f"{text} ({state})"
+    return ", ".join(f"{holder['host']} owns {holder['owned']} ({holder['state']})" for holder in holders)

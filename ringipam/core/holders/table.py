@@ -111,16 +111,13 @@ class AddressTable:
     def available(self) -> Free:
         """How many addresses of each range this host can issue, now or after their rest."""
         if self._history.on_hold:
-            return tuple((one.start, 0) for one in self._ranges.all)
-        count, ranges = self.space.count, self._ranges.all
-        return tuple(
-            (
-                one.start,
-                (count(*one.range) if ranges[1:] else self.space.size)
-                - sum(count(*span) for span in self._never_issued(one)),
-            )
-            for one in ranges
-        )
+            return tuple((cidr.start, 0) for cidr in self._ranges.all)
+        return tuple((cidr.start, self._count_available(cidr)) for cidr in self._ranges.all)
+
+    def _count_available(self, cidr: Cidr) -> int:
+        is_only_range = len(self._ranges.all) == 1
+        in_space = self.space.size if is_only_range else self.space.count(*cidr.range)
+        return in_space - sum(self.space.count(*span) for span in self._never_issued(cidr))
 
     def _never_issued(self, cidr: Cidr) -> tuple[Range, ...]:
         """The addresses of a range that this host does not issue, even if it possesses them."""
@@ -155,7 +152,7 @@ class AddressTable:
         if not named:
             return None
         pieces = difference(merged(sorted((*self.space.free.within(*within), *named))), merged(sorted(taken)))
-        blocks = ((-(-start // size) * size, end) for start, end in pieces)
+        blocks = ((_round_up(start, size), end) for start, end in pieces)
         return next((start for start, end in blocks if start + size <= end), None)
 
     def must_search(self, start: int, end: int) -> bool:
@@ -178,7 +175,7 @@ class AddressTable:
     def look_ahead(self) -> None:
         """Search for strangers at the addresses that are issued next."""
         pools = self._shared.pools
-        for span in (*self._ranges.prefetched, *(one.subnet.range for one in pools.all.values() if one.managed)):
+        for span in (*self._ranges.prefetched, *(pool.subnet.range for pool in pools.all.values() if pool.managed)):
             self._unleased.look_ahead(self.space, pools.available(span), self._leases.block_over)
 
     # ── leases begin and end ─────────────────────────────────────────────────────────────────────
@@ -213,7 +210,8 @@ class AddressTable:
         """Turn a lease of this host into a lasting lease. It still has to be confirmed (lasting/lasting.py)."""
         self._drop(lease)
         known = self._register.changes.get(lease.at)
-        claim, number = self._possession.ring.at(lease.at), known.number + 1 if known else 1
+        claim = self._possession.ring.at(lease.at)
+        number = known.number + 1 if known else 1
         self._register.put(Registration(lease.at, claim, number, lease, held=True))
         self._effects.retry_requests = True
 
@@ -249,7 +247,7 @@ class AddressTable:
     def rest_together(self, start: int, end: int) -> None:
         """Extend the strict rests in a wanted block to the longest. The block's holder may be running already (S33)."""
         until = max((rest.until for rest in self.resting(start, end) if rest.strict), default=0)
-        for rest in [one for one in self.space.resting(start, end) if one.strict and one.until < until]:
+        for rest in [rest for rest in self.space.resting(start, end) if rest.strict and rest.until < until]:
             self._rest_strictly(rest.start, rest.end, until)
 
     def end(self, lease: Lease) -> bool:
@@ -302,7 +300,7 @@ class AddressTable:
                     self._rest_strictly(address, address + 1, self._holders.offered[address])
 
     def free(self, start: int, end: int, *, was_named: bool = False) -> bool:
-        """Let addresses rest that have lost their holder (S20). Returns whether this host may issue any of them.
+        """Let addresses rest that have lost their holder. Returns whether this host may issue any of them.
 
         A container that has asked for an address by name may want it again, for example after a reboot. So that address
         rests for 30 days, in which others get it only if no other address is free.
@@ -389,7 +387,8 @@ class AddressTable:
         """The addresses of `[start, end)` that are leased on this host."""
         whole = Range(start, end)
         held = [*self._holders.leases_within(start, end), *self._leases.blocks_within(start, end)]
-        return [Range(*one) for one in merged(sorted(filter(None, (whole.intersect(one.span) for one in held))))]
+        parts = filter(None, (whole.intersect(lease.span) for lease in held))
+        return [Range(*span) for span in merged(sorted(parts))]
 
     def wake(self) -> None:
         """Free the addresses whose rest has ended."""
@@ -466,6 +465,10 @@ class AddressTable:
             self.free(address, address + 1)
         else:  # the address may have arrived before the removal of its machine (S38)
             self._rest_offered([Range(address, address + 1)])
+
+
+def _round_up(address: int, size: int) -> int:
+    return (address + size - 1) // size * size
 
 
 def _stands_for(lasting: Lease, own: Lease) -> bool:

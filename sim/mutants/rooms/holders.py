@@ -293,19 +293,19 @@ TESTED = (
         "S26",
         "range-keeps-an-unchecked-lease",
         "A new range keeps an address by routes for a container, although a member got it while its host was off.",
-        Edit(Holders.why_not_range, "if one.ticket and", "if False and"),
+        Edit(Holders.why_not_range, "if not lease.ticket or", "if True or"),
     ),
     caught_by_tests(
         "S32",
         "routes-ignore-brought-leases",
         "An address is chosen by routes although a member has brought a lease of it.",
-        Edit(competing, "(not one.ticket or ", "("),
+        Edit(competing, "(not lease.ticket or ", "("),
     ),
     caught_by_tests(
         "S32",
         "routes-ignore-members",
         "An address is chosen by routes although a member that answers has it.",
-        Edit(competing, " or one.lease in reported", ""),
+        Edit(competing, " or lease.lease in reported", ""),
     ),
     caught_by_tests(
         "S42",

@@ -122,13 +122,14 @@ def competing(
     it. If both leases are marked as outrun, the later lease counts as the winner.
     """
     if was_off:
-        leases = [one for one in leases if not one.is_outrun or (is_outrun and one.lease > own)]
-    return [one for one in leases if one.lease != own and (not one.ticket or one.lease in reported)]
+        leases = [lease for lease in leases if not lease.is_outrun or (is_outrun and lease.lease > own)]
+    return [lease for lease in leases if lease.lease != own and (not lease.ticket or lease.lease in reported)]
 
 
 def contradicting(awaited: Iterable[str], others: Iterable[Lease]) -> list[str]:
     """Return the hosts that contradict a claim. A host that has contradicted is `awaited` until it answers again."""
-    return sorted(list(dict.fromkeys((*awaited, *(one.host for one in others))))[:ALSO_ON_MAX])
+    hosts = list(dict.fromkeys((*awaited, *(lease.host for lease in others))))
+    return sorted(hosts[:ALSO_ON_MAX])
 
 
 def has_stayed(record: Record, boot: str, withdrawn: Collection[Ticket]) -> bool:
@@ -231,7 +232,9 @@ def leftovers(
             if address is not None and left == left.held:
                 unexplained.append(address)
                 continue
-        unused += [left.route] if address is None else [address, left.route]
+        if address is not None:
+            unused.append(address)
+        unused.append(left.route)
     return unused, unexplained
 
 

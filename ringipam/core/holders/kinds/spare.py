@@ -30,12 +30,15 @@ class SpareUse(Part):
         again.
         """
         leases = map(self.leases.covering, spares)
-        return self.holders.is_recovering() and not all(one and (one.state or one.class_ == STATIC) for one in leases)
+        return self.holders.is_recovering() and not all(
+            lease and (lease.state or lease.class_ == STATIC) for lease in leases
+        )
 
     def is_up(self, lease: Lease, configured: Collection[int]) -> bool:
         """Whether a lease is on its interface. A part of a restored block may be there by a later lease (S27)."""
         pool = self.pools.all.get(spare_pool(lease.id))
-        usable = (lease.span.intersect(pool.subnet.issuable) if pool is not None else None) or lease.span
+        issuable = lease.span.intersect(pool.subnet.issuable) if pool is not None else None
+        usable = issuable or lease.span
         if self.possession.possesses_ignoring_hold(*lease.span):
             return lease.at in configured or usable.start in configured  # no interface has the address of its network
         return all(at in configured for at in range(*usable))
@@ -92,7 +95,8 @@ class SpareUse(Part):
         """Whether no service can bind an address yet, as this host waits for members, `rejoin`, or its network."""
         has_pool = spare_pool(lease.id) in self.pools.all or bool(self.pools.of(lease.at))  # it may be renamed
         tries = has_pool and lease.lease not in down
-        waits = self.history.lost_data if self.history.fenced else tries or self.history.unconfirmed
+        may_come_up = tries or self.history.unconfirmed
+        waits = self.history.lost_data if self.history.fenced else may_come_up
         is_awaited = waits and self.members.me.standing is Standing.MEMBER
         return is_awaited and not (self.is_up(lease, configured) or self.is_doubtful(lease, configured))
 

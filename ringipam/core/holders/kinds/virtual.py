@@ -121,8 +121,8 @@ class GroupUse(Part):
     def is_changing(self, group: Group) -> bool:
         """Whether some member may still believe that the group is in mode `available`."""
         leases = filter(None, (self.register.at(address) for address, *_ in group.placed))
-        own = (one for one in leases if one.id == group_id(self.shared.group_at.get(one.at, "")))
-        return group.mode != AVAILABLE and any(one.mode in (AVAILABLE, CHANGING) for one in own)
+        own = (lease for lease in leases if lease.id == group_id(self.shared.group_at.get(lease.at, "")))
+        return group.mode != AVAILABLE and any(lease.mode in (AVAILABLE, CHANGING) for lease in own)
 
     def must_stop(self, lease: Lease) -> list[str]:
         """The members that have to confirm that the address is down there."""
