@@ -39,7 +39,7 @@ class LastingAnswers(Part):
 
     def answer_all(self, request: int, answer: AllLeased, due_ms: int) -> None:
         """Answer once the leases of devices in an answer are confirmed. Their owners may have released them."""
-        devices = [one.lease for one in answer.leased if one.lease.class_ in LASTING]
+        devices = [leased.lease for leased in answer.leased if leased.lease.class_ in LASTING]
         self._unconfirmed.add(request, answer)
         after = after_all(len(devices), lambda error: self._unconfirmed.answer(request, error or answer))
         for lease in devices:

@@ -1,5 +1,4 @@
-"""Has other hosts store each change of a lasting lease before anybody is told (docs/design/lasting.md, "Lasting
-leases").
+"""Has other hosts store each change of a lasting lease before anybody is told.
 
 Each request is a `Task`. Only the owner of the address decides, so any other host forwards the task to the owner:
 
@@ -9,7 +8,7 @@ The members answer the owner, and the owner answers the first host, each with a 
 until the task is confirmed, refused, no longer wanted, or out of time. rules.py says which of these applies.
 
 The owner must never report success before other members have stored the change. That way every removal finds the change
-(safety.md S29).
+(safety.md S29; docs/design/lasting.md, "Lasting leases").
 """
 
 from __future__ import annotations
@@ -164,7 +163,9 @@ class Confirmations(Part):
             known = self.register.changes[address]
         if task.change != known:
             task.has_joined = is_new and not is_changed and task.keeps_lease
-            task.change, task.number, task.ask_ms = known, 0, self.effects.now
+            task.change = known
+            task.number = 0
+            task.ask_ms = self.effects.now
             task.confirmed.clear()
             task.refused.clear()
             task.fenced.clear()
@@ -196,7 +197,7 @@ class Confirmations(Part):
             ]
             known, machine = _hash(self.rules.must_stop([change])), self.shared.of_machine(change.lease)
             self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,), known, machine))
-            for peer in [one for one in self.rules.others() if not self._donor.has_witness(one)]:
+            for peer in [member for member in self.rules.others() if not self._donor.has_witness(member)]:
                 self._donor.request_witness(peer)
             if self.me in unready and address not in self.register.only_here:
                 self._when_done_here([change], partial(self._done_here, task, change))
@@ -226,8 +227,9 @@ class Confirmations(Part):
             on_result(problem)
             return
         first = changes[0].lease
-        later = partial(self._when_done_here, [one for one in changes if one.lease.class_ != first.class_], on_result)
-        self.rules.users_of(first).when_done([one.lease for one in changes if one.lease.class_ == first.class_], later)
+        leases = [change.lease for change in changes if change.lease.class_ == first.class_]
+        of_other_classes = [change for change in changes if change.lease.class_ != first.class_]
+        self.rules.users_of(first).when_done(leases, partial(self._when_done_here, of_other_classes, on_result))
 
     def _done_here(self, task: Task, change: Registration, problem: str) -> None:
         """This host now uses or offers the address as `change` says, unless there is a `problem`."""
@@ -262,7 +264,8 @@ class Confirmations(Part):
 
         def on_result(error: RingIpamError | None) -> None:
             # The reason is read on the sender's host.
-            reason = self._answered[question] = error.message.replace("this host", self.settings.name) if error else ""
+            reason = error.message.replace("this host", self.settings.name) if error else ""
+            self._answered[question] = reason
             if len(self._answered) > ANSWERED_MAX:
                 self._answered.popitem(last=False)
             self._answer(sender, message.number, message.address, reason)
@@ -276,7 +279,8 @@ class Confirmations(Part):
     def _answer(self, asker: str, number: int, address: int, reason: str) -> None:
         known = self.register.changes.get(address)
         machine = self.shared.of_machine(known.lease) if known else ()
-        self.effects.send(asker, LastingAnswer(number, not reason, (known,) if known else (), reason, machine=machine))
+        changes = (known,) if known else ()
+        self.effects.send(asker, LastingAnswer(number, not reason, changes, reason, machine=machine))
 
     def store(self, sender: str, message: StoreLasting) -> None:
         """Store the sender's changes. Confirm them only if every removal of the sender will find them here (S29)."""
@@ -308,16 +312,22 @@ class Confirmations(Part):
         self.members.learn_names(answer.members, sender)  # a member may have joined during a partition (V6)
         for task in [task for task in self._tasks if task.number == answer.number]:
             if task.change is not None:
-                task.fenced = task.fenced | {sender} if answer.is_fenced else task.fenced - {sender}
+                if answer.is_fenced:
+                    task.fenced.add(sender)
+                else:
+                    task.fenced.discard(sender)
                 self._note_answer(task, sender, "" if answer.done else answer.reason)
             elif sender == self.possession.ring.at(task.lease.at).owner:
                 if answer.done:
                     self._finish(task, self.rules.why_not_done(task))
                 elif not task.release and (number := self.register.changes[task.lease.at].number) > task.known:
-                    # The owner knew more: ask again. An attempt that is itself a change pauses from the second retry
-                    # on.
-                    task.ask_ms = self.effects.now + (RETRY_MS if task.refusal and not task.detaches else 0)
-                    task.known, task.number, task.refusal = number, 0, answer.reason
+                    # The owner knew more: ask again.
+                    # An attempt that is itself a change pauses from the second retry on.
+                    pause_ms = RETRY_MS if task.refusal and not task.detaches else 0
+                    task.ask_ms = self.effects.now + pause_ms
+                    task.known = number
+                    task.number = 0
+                    task.refusal = answer.reason
                     self._advance(task)
                 else:
                     self._finish(task, NotReadyError(answer.reason))

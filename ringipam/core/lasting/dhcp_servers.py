@@ -41,7 +41,9 @@ class Servers(Part):
         """The hosts whose DHCP servers may offer an address, whether they can be reached or not."""
         if lease.class_ != MACHINE:
             return []
-        found = (peer for peer, subnets in self.shared.dhcp.items() if any(lease.at in one.range for one in subnets))
+        found = (
+            peer for peer, subnets in self.shared.dhcp.items() if any(lease.at in subnet.range for subnet in subnets)
+        )
         return [peer for peer in found if peer in self.members and not self.members.gone(peer)]
 
     def unreached(self, lease: Lease) -> list[str]:
@@ -81,8 +83,7 @@ class Servers(Part):
     def labels_for(self, lease: Lease, wanted: ChangeLasting) -> Mapping[str, str]:
         """Return the labels that another host wants, with the MAC address that the owner knows to be right (S30).
 
-        Only the owner has the latest lease. A host of release 0.2 sends no document, so its MAC address is taken as it
-        is.
+        Only the owner has the latest lease. A host of release 0.2 sends no document, so its MAC address is accepted.
         """
         mac = self.shared.mac_for(lease) or lease.hardware
         is_late = wanted.labels == FOR_OTHER_HARDWARE and lease.mac == mac  # servers would refuse the running machine
@@ -91,7 +92,7 @@ class Servers(Part):
 
     def hardware(self, name: str) -> set[str]:
         """The MAC addresses of a machine name. There are several if operators gave the name twice without knowing."""
-        leases = (one for one in self.register.of(machine_id(name)) if self.shared.as_here(one).id == one.id)
+        leases = (lease for lease in self.register.of(machine_id(name)) if self.shared.as_here(lease).id == lease.id)
         return self.shared.macs_of(name).union(filter(None, map(self.shared.mac_for, leases)))
 
     def is_contested(self, lease: Lease, before: Lease) -> bool:

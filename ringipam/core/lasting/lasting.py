@@ -133,12 +133,16 @@ class Lasting(Part):
         """The lasting leases that a request for `holder` on this host means. Devices of two hosts can have one id."""
         leases = self.register.of(holder)
         return leases and [
-            one for one in leases if self.holders.is_meant(one) and self.name_clashes.as_here(one).id == holder
+            lease for lease in leases if self.holders.is_meant(lease) and self.name_clashes.as_here(lease).id == holder
         ]
 
     def of_all(self, holder: str) -> list[Lease]:
         """The leases that end with a holder. A machine's interfaces count, but other hardware of its name does not."""
-        return [one for one in self.register.of_all(holder, held=True) if self.name_clashes.as_here(one).id == one.id]
+        return [
+            lease
+            for lease in self.register.of_all(holder, held=True)
+            if self.name_clashes.as_here(lease).id == lease.id
+        ]
 
     # ── release ──────────────────────────────────────────────────────────────────────────────────
 
@@ -155,9 +159,9 @@ class Lasting(Part):
             elsewhere = [lease for lease in held if not self.holders.is_meant(lease)]
             held = [lease for lease in held if lease not in elsewhere]
             if elsewhere and not held:
-                one = elsewhere[0]
-                where = f"another host called {one.host}" if one.host == self.settings.name else one.host
-                raise claimed_elsewhere(one, where)
+                device = elsewhere[0]
+                where = f"another host called {device.host}" if device.host == self.settings.name else device.host
+                raise claimed_elsewhere(device, where)
         released = [lease for lease in self.register.of_all(verb.id, held=False) if matches(lease, verb)]
         if not (held or released):
             if self._confirmations.rules.may_lack_leases():
@@ -230,15 +234,19 @@ class Lasting(Part):
         """
         if self.obstacle():
             return
-        found = [*self.leases.lasting.values(), *(replace(one, class_=DEVICE) for one in self.unshared_devices())]
+        found = [*self.leases.lasting.values(), *(replace(claim, class_=DEVICE) for claim in self.unshared_devices())]
         for lease in filter(self._rules.may_share, found):
             self.table.share(lease)
             self.confirm(lease, self.effects.now + SHARE_MS)
 
     def unshared_devices(self) -> list[Lease]:
         """The claims that are to become devices, and that only this host knows yet. A claim in a block stays (S33)."""
-        claimed = (one for pool in self._unmanaged() for one in self.holders.leases_within(*pool.subnet.range))
-        return [one for one in claimed if self.is_for_device(one, one.at) and self.leases.block_over(one.at) is None]
+        claimed = (lease for pool in self._unmanaged() for lease in self.holders.leases_within(*pool.subnet.range))
+        return [
+            lease
+            for lease in claimed
+            if self.is_for_device(lease, lease.at) and self.leases.block_over(lease.at) is None
+        ]
 
     def share_claimed(self, lease: Lease) -> Lease:
         """Return a lease that was claimed again. If it is for a device now, call `confirm` before anybody is told.
@@ -262,9 +270,8 @@ class Lasting(Part):
             mac = self.shared.mac_for(lease)
             is_mine = self.possession.ring.at(lease.at).owner == self.me and lease.at not in busy
             is_possible = lease.mac_withheld == mac or not self._servers.unreached(lease)
-            if (
-                here := self.name_clashes.as_here(lease)
-            ) != lease:  # it is from another ring, and its name is known now
+            here = self.name_clashes.as_here(lease)
+            if here != lease:  # it is from another ring, and its name is known now
                 if is_mine and is_possible and self.possession.possesses(*lease.span):
                     self.issue(here)
                     self.confirm(here, self.effects.now + REPAIR_MS)
@@ -289,7 +296,8 @@ def after_all(count: int, done: OnResult) -> OnResult:
     def one_more(error: RingIpamError | None) -> None:
         nonlocal left
         left -= 1
-        errors.extend(filter(None, [error]))
+        if error:
+            errors.append(error)
         if left == 0:
             done(errors[0] if errors else None)
 

@@ -21,8 +21,7 @@ class MachineNameClashes(Part):
     def as_here(self, lease: Lease) -> Lease:
         """Return what a lease from another ring becomes. Machines of several rings can have one name."""
         namesakes = self.register.of_all(machine_of(lease.id), held=True) if lease.first_mac else ()
-        macs = (one.first_mac or (one.mac if one.id == machine_of(one.id) else "") for one in namesakes)
-        return self.shared.as_here(lease, next(filter(None, macs), ""))
+        return self.shared.as_here(lease, next(filter(None, map(_machine_mac, namesakes)), ""))
 
     def as_brought(self, lease: Lease) -> Lease:
         """Like `as_here`, before a lease enters this ring.
@@ -35,7 +34,9 @@ class MachineNameClashes(Part):
         here = self.shared.mac_of(name)
         if lease.first_mac and not here and self._has_unknown_namesake(lease):
             return as_device(lease)
-        here = here or next((one.first_mac for one in self.register.of_all(name, held=True) if one.first_mac), "")
+        here = here or next(
+            (namesake.first_mac for namesake in self.register.of_all(name, held=True) if namesake.first_mac), ""
+        )
         if lease.first_mac or not here:
             return self.as_here(lease)
         if lease.id != name and (self.shared.mac_of(lease.id) == here or self.register.of(lease.id)):
@@ -45,7 +46,9 @@ class MachineNameClashes(Part):
     def _has_unknown_namesake(self, brought: Lease) -> bool:
         """Whether this ring has leases under the name of a machine, and nothing shows that it is the same hardware."""
         known = self.register.of_all(machine_of(brought.id), held=True)
-        is_same = (one.lease == brought.lease or brought.first_mac in (one.first_mac, one.hardware) for one in known)
+        is_same = (
+            lease.lease == brought.lease or brought.first_mac in (lease.first_mac, lease.hardware) for lease in known
+        )
         return bool(known) and not any(is_same)
 
     def check_one_meaning(self, holder: str) -> None:
@@ -59,6 +62,13 @@ class MachineNameClashes(Part):
     def warnings(self) -> list[str]:
         found = sorted(address for addresses in self.register.renamed.values() for address in addresses)
         return [_two_meanings(self.register.changes[address].lease) for address in found[:WARNED_MAX]]
+
+
+def _machine_mac(lease: Lease) -> str:
+    """The MAC address by which the machine of a lease is known, or "". A further interface does not tell it."""
+    if lease.first_mac:
+        return lease.first_mac
+    return lease.mac if lease.id == machine_of(lease.id) else ""
 
 
 def _two_meanings(device: Lease) -> str:

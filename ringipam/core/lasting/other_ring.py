@@ -61,7 +61,7 @@ class LeasesFromOtherRing(Part):
         data = keys.BROUGHT.read(stored.meta) or []
         listed = chain.from_iterable(data.values()) if isinstance(data, dict) else data  # older data has them by host
         self._leases = list(map(Lease.from_json, listed))
-        self._kept_here = {one.lease for one in self._leases if keys.KEPT_HERE.of(one.lease).read(stored.meta)}
+        self._kept_here = {lease.lease for lease in self._leases if keys.KEPT_HERE.of(lease.lease).read(stored.meta)}
         """The numbers of the leases that this host has kept. A kept lease that it no longer has was released."""
         for lease in self._leases:
             if not self._is_keeper(lease):
@@ -77,11 +77,12 @@ class LeasesFromOtherRing(Part):
             self.timers.every(CHECK_MS, self._check)
 
     def _check(self) -> None:
-        for lease in self._leases if self.possession.complete() else ():
-            if self._has(lease):
-                self._note_kept(lease)  # a new peer has the leases of the former peer, but not its `meta`
-            elif self._rules.must_keep_again(lease, self._published(lease), self._kept_here):
-                self._insist_on(self._lasting.name_clashes.as_brought(lease))
+        if self.possession.complete():
+            for lease in self._leases:
+                if self._has(lease):
+                    self._note_kept(lease)  # a new peer has the leases of the former peer, but not its `meta`
+                elif self._rules.must_keep_again(lease, self._published(lease), self._kept_here):
+                    self._insist_on(self._lasting.name_clashes.as_brought(lease))
         self._queue.clear()
         if not self._may_ask():
             return

@@ -121,8 +121,8 @@ class Register:
         return self._leases(self._by_mac.get(mac, ()), held=True)
 
     def _leases(self, addresses: Iterable[int], held: bool) -> list[Lease]:
-        found = (self.changes[address] for address in addresses)
-        return sorted((one.lease for one in found if one.held is held), key=lambda lease: lease.lease)
+        changes = (self.changes[address] for address in addresses)
+        return sorted((change.lease for change in changes if change.held is held), key=lambda lease: lease.lease)
 
     def doubled(self) -> Iterator[list[Lease]]:
         """The leases of each interface that has more than one lease."""

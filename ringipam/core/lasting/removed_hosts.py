@@ -47,5 +47,5 @@ class RemovedHostFilter(Part):
         return _is_same(change, known) and self.register.compared and hears_all
 
 
-def _is_same(one: Registration, other: Registration) -> bool:
-    return one._replace(claim=other.claim) == other
+def _is_same(first: Registration, second: Registration) -> bool:
+    return first._replace(claim=second.claim) == second

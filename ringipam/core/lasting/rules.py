@@ -101,7 +101,7 @@ class LastingRules(Part):
             return task.released_meanwhile()
         if task.change is None:
             return self._why_not_request(task, known)
-        differs = any(known.lease.labels.get(key, "") != one for key, one in task.wanted.items())
+        differs = any(known.lease.labels.get(key, "") != value for key, value in task.wanted.items())
         return task.changed_meanwhile() if is_held and differs else None
 
     def _why_not_request(self, task: Task, known: Registration) -> RingIpamError | None:
@@ -174,11 +174,15 @@ class LastingRules(Part):
         unready = set() if task.release else set(self._servers.of(change.lease))
         if not task.withdraws:
             unready.difference_update(self._servers.unreached(change.lease), task.fenced)
-        return unready.union(self.must_stop([change]) if change.held else ()) - task.confirmed
+        if change.held:
+            unready.update(self.must_stop([change]))
+        return unready - task.confirmed
 
     def must_stop(self, changes: Sequence[Registration]) -> tuple[str, ...]:
         """The members that have to confirm these changes, as far as this host knows them."""
-        return tuple(sorted({peer for one in changes for peer in self.users_of(one.lease).must_stop(one.lease)}))
+        return tuple(
+            sorted({peer for change in changes for peer in self.users_of(change.lease).must_stop(change.lease)})
+        )
 
     def note_if_stopped(self, task: Task) -> bool:
         """Return whether a confirmed task was a first step. If so, allow the second step."""
@@ -197,7 +201,7 @@ class LastingRules(Part):
         """
         takes_part = self.members.me.standing is Standing.MEMBER
         if self.members.me.standing is Standing.LEAVING:
-            takes_part = all(self.must_stop([one]) for one in message.changes)
+            takes_part = all(self.must_stop([change]) for change in message.changes)
         if (self.history.on_hold and not self.history.fenced) or not takes_part:
             return "cannot keep a copy now"
         if self.members.may_be_removed(sender):
