@@ -97,12 +97,16 @@ class Allocator(Part):
         else:
             singles = verb.requests if isinstance(verb, AllocateAll) else ()
             claimed = []
-            for one in singles:
-                if lasting_class(one.id):
-                    raise RequestError("a user or machine gets one address per request: send one request per subnet")
-                if isinstance(one, ClaimAddress):
-                    claimed.append(one.address)
-            pending = _Pending(verb, [self._finder.begin(one, verb.timeout_ms) for one in singles], due_ms, claimed)
+            for single in singles:
+                if lasting_class(single.id):
+                    raise RequestError(
+                        "a user or machine gets single address per request: send single request per subnet"
+                    )
+                if isinstance(single, ClaimAddress):
+                    claimed.append(single.address)
+            pending = _Pending(
+                verb, [self._finder.begin(single, verb.timeout_ms) for single in singles], due_ms, claimed
+            )
         if not self._attempt(request, pending):
             self.requests.add(request, pending, verb.timeout_ms)
         if not self.possession.cluster:
@@ -128,22 +132,22 @@ class Allocator(Part):
         taken = [*pending.claimed]
         for item in pending.items:
             try:
-                one = self._finder.find(item, taken, len(self.requests.open) + 1)
+                outcome = self._finder.find(item, taken, len(self.requests.open) + 1)
             except RingIpamError as error:
                 return self._finish(request, pending, error)
             if item.waiter is not None:
-                item.waiter.found = not isinstance(one, Wait)
+                item.waiter.found = not isinstance(outcome, Wait)
                 self._retrying.within(RETRY_MS)
-            if isinstance(one, Wait):
-                item.waits_for = one
+            if isinstance(outcome, Wait):
+                item.waits_for = outcome
             else:
                 item.waits_for = Wait.OTHER_ITEMS
-                found.append((item.verb, one))
-                taken.append(one.address if isinstance(one, Vacancy) else one.lease.at)
+                found.append((item.verb, outcome))
+                taken.append(outcome.address if isinstance(outcome, Vacancy) else outcome.lease.at)
         if len(found) < len(pending.items):
             return False
         if isinstance(pending.verb, AllocateAll):
-            leased = tuple(self._issuer.store(*each, alone=False) for each in found)
+            leased = tuple(self._issuer.store(verb, outcome, alone=False) for verb, outcome in found)
             return self._finish(request, pending, AllLeased(leased))
         return self._finish(request, pending, self._issuer.store(*found[0]))
 
@@ -154,7 +158,7 @@ class Allocator(Part):
             verb = pending.items[0].verb
             notes, is_claim = new_description(answer.lease, verb.labels), isinstance(verb, ClaimAddress)
             self._lasting_answers.answer(request, answer, pending.due_ms, notes, is_claim=is_claim)
-        elif isinstance(answer, AllLeased) and any(one.lease.class_ in LASTING for one in answer.leased):
+        elif isinstance(answer, AllLeased) and any(leased.lease.class_ in LASTING for leased in answer.leased):
             self._lasting_answers.answer_all(request, answer, pending.due_ms)
         else:
             self.effects.reply(request, answer)

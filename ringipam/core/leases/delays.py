@@ -70,7 +70,8 @@ class Delays(Part):
             why = self._obstacles.why_full([waiter.key.wanted], holders)
             text = f"no free address in {item.wanted_text()} within {seconds}: {why}"
         else:
-            owner = ", ".join(f"{h['host']} owns it ({h['state']})" for h in holders) or "its owner is not known yet"
+            owners = (f"{holder['host']} owns it ({holder['state']})" for holder in holders)
+            owner = ", ".join(owners) or "its owner is not known yet"
             text = f"{to_address(item.verb.address)} could not be claimed within {seconds}: {owner}"
             if step := about_absent_owner(self, self.possession.ring.at(item.verb.address).owner):
                 text += f". {step}"

@@ -87,7 +87,7 @@ class Explaining(Part):
             if is_stale and before.owner:  # a joining host learns of old takeovers, too. Its caller asks again
                 silent.add(owner)
             silent.update(peer for peer, answer in inquiry.answers.items() if answer.may_have_forgotten)
-            is_certain = owner not in silent if owner else self.possession.complete() and not silent
+            is_certain = (owner not in silent) if owner else (self.possession.complete() and not silent)
             heard = Heard(_leases(inquiry, self._leases_at(address)), inquiry.answers, silent)
             refusal = self.gateways.why_not_gateway(verb, heard, partial(why_holders_are_unknown, self))
             if refusal is None:
@@ -101,8 +101,8 @@ class Explaining(Part):
     def find_leases(self, address: int, timeout_ms: int, done: Found, *, is_wanted: bool = False) -> None:
         """Call `done` with the leases of an address on all hosts that can be reached.
 
-        If the address `is_wanted` for use without a lease, it rests on all these hosts, so that their answers stay true
-        (S37).
+        If the address `is_wanted` for use without a lease, it rests on all these hosts,
+        so that their answers stay true (S37).
         """
         self._inquire(address, timeout_ms, partial(self._found, self._leases_at(address), done), is_wanted=is_wanted)
 
@@ -131,7 +131,7 @@ class Explaining(Part):
 
         def found(inquiry: Exchange[AddressFound]) -> None:
             answers = inquiry.answers.items()
-            theirs = {one.lease for peer, answer in answers for one in answer.leases if one.host == name_of(peer)}
+            theirs = {lease.lease for peer, answer in answers for lease in answer.leases if lease.host == name_of(peer)}
             silent = set(map(name_of, inquiry.silent)).difference(map(name_of, inquiry.answers))
             done(_leases(inquiry, self._leases_at(address)), theirs, silent)
 
@@ -159,7 +159,7 @@ class Explaining(Part):
     def past_read(self, read: int, past: tuple[PastLease, ...]) -> None:
         """The disk has answered: who had the address on this host."""
         asker, query = self._reads.pop(read, ("", None))
-        past = tuple(one._replace(id=one.id.replace(" ", "")) for one in past)  # messages allow no spaces in ids
+        past = tuple(lease._replace(id=lease.id.replace(" ", "")) for lease in past)  # messages allow no spaces in ids
         if query is None:
             return
         if query.is_gateway:
@@ -167,9 +167,10 @@ class Explaining(Part):
         leases = *self._leases_at(query.address), *self.gateways.further_holders(query)
         is_owner = self.possession.ring.at(query.address).owner == self.me
         unready = self._confirmations.unready.get(query.address, set()) if is_owner else set()
-        is_in_doubt = (
-            self.gateways.doubts_gateway(query.address) if query.is_gateway else self.gateways.withholds(query.address)
-        )
+        if query.is_gateway:
+            is_in_doubt = self.gateways.doubts_gateway(query.address)
+        else:
+            is_in_doubt = self.gateways.withholds(query.address)
         is_of_group = query.address in self.shared.group_at
         is_unsure = bool(self.history.fenced) or (self.history.unconfirmed and self.history.trusts_from_ms is None)
         found = AddressFound(query.number, leases, past, tuple(sorted(unready)), is_in_doubt, is_of_group, is_unsure)
@@ -201,13 +202,11 @@ class Explaining(Part):
         unready = {*silent, *(peer for answer in inquiry.answers.values() for peer in answer.waits_for)}
         # A spare address has a line for each of its states, which follows its id.
         lines = {
-            (one.lease, one.id, one.since): one._replace(id=one.id.replace("(", " ("))
-            if one.id.startswith(SPARE)
-            else one
+            (line.lease, line.id, line.since): _with_space_before_state(line)
             for answer in inquiry.answers.values()
-            for one in answer.past
+            for line in answer.past
         }
-        past = sorted(lines.values(), key=lambda one: (one.lease, one.since, one.until))
+        past = sorted(lines.values(), key=lambda line: (line.lease, line.since, line.until))
         self._requests.answer(
             request,
             ExplanationReport(
@@ -218,10 +217,10 @@ class Explaining(Part):
                 leases=list(map(LeaseReport.of, leases)),
                 free=None if leases else self._why_free(address, owner, inquiry.answers.get(owner)),
                 waits_for=sorted(map(name_of, unready)) if ending else [],
-                past=[PastLeaseReport(*one) for one in past],
+                past=[PastLeaseReport(*line) for line in past],
                 missing=sorted(map(self.members.title, {*inquiry.silent, *silent})),
                 descriptions=self._descriptions(address, leases),
-                used_by=UNSET if leases else self._user(address) or UNSET,
+                used_by=UNSET if leases else (self._user(address) or UNSET),
                 range_state=self.pools.closed.get(within, UNSET) if within else UNSET,
                 name=(self._names.at and self._names.at(address)) or UNSET,
             ),
@@ -273,9 +272,9 @@ class Explaining(Part):
         """Say when a free address can be issued, and by which host. `may_issue` follows the name of another owner."""
         rest = next(iter(self.table.resting(address, address + 1)), None) if owner == self.me else None
         rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
-        claimable = (
-            f"{rests}, and can only be claimed" if rest is not None and rest.strict else "it can only be claimed"
-        )
+        claimable = "it can only be claimed"
+        if rest is not None and rest.strict:
+            claimable = f"{rests}, and can only be claimed"
         pool = self.pools.all.get(self.pools.of(address))
         if pool is not None and not pool.managed:
             return f"its pool is not managed: {claimable}"
@@ -288,6 +287,11 @@ class Explaining(Part):
         if owner != self.me:
             return f"{name_of(owner)} {may_issue}" if owner else "its owner is not known yet"
         return f"{rests} before it is issued again" if rests else "this host may issue it"
+
+
+def _with_space_before_state(past: PastLease) -> PastLease:
+    """Messages allow no spaces in ids. Put back the space between the id of a spare address and its state."""
+    return past._replace(id=past.id.replace("(", " (")) if past.id.startswith(SPARE) else past
 
 
 def _leases(inquiry: Exchange[AddressFound], own: Iterable[Lease] = ()) -> list[Lease]:

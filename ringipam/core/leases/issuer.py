@@ -4,7 +4,7 @@
     `Leased`  ── save_labels ──▶ the same lease, with the labels of the repeated request
 
 The issuer does not check that an address is free. So call it only in the step that has found the address. The lease is
-part of that step's record, and the answer waits until the record is on disk (safety.md S19).
+part of that step's record (safety.md S19), and the answer waits until the record is on disk.
 """
 
 from __future__ import annotations
@@ -54,7 +54,9 @@ class Issuer(Part):
         return self.told(leased)
 
     def issue(self, verb: SingleRequest, found: Vacancy, *, alone: bool = True) -> Leased:
-        address, subnet, issuable = found.address, found.subnet, found.issuable
+        address = found.address
+        subnet = found.subnet
+        issuable = found.issuable
         shown = to_address(address)
         labels, class_ = verb.labels or NO_LABELS, found.class_ or class_of(verb, self._lasting)
         if class_ == DEVICE and not alone:  # all leases or none are stored here, and other hosts learn of them soon

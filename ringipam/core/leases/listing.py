@@ -236,10 +236,15 @@ class Listings(Part):
     def _result(self, listing: _Listing) -> LeaseList:
         """Return what has arrived. If the request has timed out, the connection with some host is slow."""
         waited_ms = self.effects.now - listing.asked_ms  # the replicas were that much younger
-        copied = (Copied(name_of(peer), (one.age_ms + waited_ms) // 1000) for peer, one in listing.copied.items())
+        copied = (
+            Copied(name_of(peer), (replica.age_ms + waited_ms) // 1000) for peer, replica in listing.copied.items()
+        )
         missing = sorted([*listing.missing, *map(self.members.title, listing.open)])
-        incomplete = tuple(sorted(listing.incomplete | ({self.settings.name} if self.history.lost_data else set())))
-        return LeaseList(tuple(listing.leases.values()), tuple(missing), tuple(copied), incomplete=incomplete)
+        incomplete = set(listing.incomplete)
+        if self.history.lost_data:
+            incomplete.add(self.settings.name)
+        leases = tuple(listing.leases.values())
+        return LeaseList(leases, tuple(missing), tuple(copied), incomplete=tuple(sorted(incomplete)))
 
     # ── questions of other hosts ─────────────────────────────────────────────────────────────────
 
@@ -260,8 +265,8 @@ class Listings(Part):
     def find(self, done: Callable[[Found], None], *, without: Sequence[str] = (), former: Iterable[str] = ()) -> None:
         """Find out which replicas this host and the reachable members have, then call `done`.
 
-        Members in `without` are not asked. The other members first say who has the addresses of these `former` peers
-        now.
+        Members in `without` are not asked.
+        The other members first say who has the addresses of these `former` peers now.
         """
         may_exist = self.settings.copies or self.former.sought
         asked = [peer for peer in self.members.others() if peer not in without] if may_exist else []
@@ -275,15 +280,19 @@ class Listings(Part):
         # If this host's disk is old, the members that have confirmed the disk have only the leases that this host knows
         # itself (S27).
         holders = {
-            member for member, answer in search.answers.items() for one in answer.replicas if one.peer == self.me
+            member
+            for member, answer in search.answers.items()
+            for replica in answer.replicas
+            if replica.peer == self.me
         }
         known = self.history.heard if holders - self.history.heard else ()
         for member, answer in search.answers.items():
-            replicas = [one for one in answer.replicas if one.peer != self.me or member not in known]
+            replicas = [replica for replica in answer.replicas if replica.peer != self.me or member not in known]
             found.add(member, replicas, answer.linked)
-            listed = {one.peer for one in replicas}
-            for peer, reached in (one for one in answer.partial if one.peer in listed):
-                found.partial.setdefault(peer, {})[member] = reached
+            listed = {replica.peer for replica in replicas}
+            for peer, reached in answer.partial:
+                if peer in listed:
+                    found.partial.setdefault(peer, {})[member] = reached
         done(found)
 
     def fetch(
@@ -310,8 +319,9 @@ class Listings(Part):
             fetch.done(None)
             return
         fetch.leases.extend(page.leases)
-        for listing in self._listings.open.values() if page.has_lost_data else ():
-            listing.incomplete.add(name_of(fetch.source))
+        if page.has_lost_data:
+            for listing in self._listings.open.values():
+                listing.incomplete.add(name_of(fetch.source))
         if page.reached and len(fetch.leases) < MEMBER_LEASES_MAX:
             self._ask_for_page(fetch, page.reached)
         else:

@@ -63,7 +63,7 @@ class Releases(Part):
             self._waking.at(wake_ms)
 
     def release(self, request: int, verb: Release) -> None:
-        """Release leases. Their addresses rest before they are issued again (S20, S22)."""
+        """Release leases. Their addresses rest before they are issued again."""
         leases = [lease for lease in self.leases.of(verb.id) if matches(lease, verb)]
         rivals = self._rivals(verb, leases) if self.displaced.keys else []
         if (rivals or self.leases.lasting) and verb.address is None and verb.lease is None:
@@ -102,10 +102,10 @@ class Releases(Part):
 
     def _without_kept_devices(self, leases: list[Lease], rivals: list[Lease]) -> tuple[list[Lease], list[Lease]]:
         """An id alone does not mean a device that this host keeps for another host of its former ring (S7)."""
-        kept = [one for one in (*leases, *rivals) if is_device(one) and one.kept_by not in ("", one.host)]
+        kept = [lease for lease in (*leases, *rivals) if is_device(lease) and lease.kept_by not in ("", lease.host)]
         if kept and len(kept) == len(leases) + len(rivals):
             raise claimed_elsewhere(kept[0], kept[0].host)
-        return [one for one in leases if one not in kept], [one for one in rivals if one not in kept]
+        return [lease for lease in leases if lease not in kept], [rival for rival in rivals if rival not in kept]
 
     def _means_lasting(self, verb: Release) -> bool:
         return any(matches(lease, verb) for lease in self.register.of_all(verb.id, held=True))
@@ -128,11 +128,11 @@ class Releases(Part):
         """
         if self._means_lasting(verb):
             return []
-        found = {one.at: one for one in self.displaced.of(verb.id) if matches(one, verb)}
+        found = {rival.at: rival for rival in self.displaced.of(verb.id) if matches(rival, verb)}
         return [found[at] for at in sorted(found.keys() - {lease.at for lease in leases})]
 
     def reconcile(self, request: int, verb: Reconcile) -> None:
-        """Release leases without a holder, in one step, so that no lease made meanwhile is released (S22)."""
+        """Release leases without a holder, in one step, so that no lease made meanwhile is released."""
         found = self._rules.without_holder(verb)
         if not verb.dry_run:
             self._rules.log_held_back(verb)
@@ -142,7 +142,7 @@ class Releases(Part):
         self.effects.reply(request, LeaseList(tuple(found)))
 
     def drop(self, lease: Lease) -> None:
-        """Delete a lease. Its address rests before it is issued again, if this peer may issue it (S20)."""
+        """Delete a lease. Its address rests before it is issued again, if this peer may issue it."""
         self.effects.warnings.pop(f"outside {lease.address}", None)
         if self.table.end(lease) and (self._allocator.requests.open or self._demand.is_short):
             self.effects.retry_requests = True
@@ -153,8 +153,8 @@ class Releases(Part):
             return []
         leases = self.holders.leases_within(*span)
         others = [lease.at for lease in leases if not is_cni_gateway(lease)]
-        unused = (one for one in filter(is_cni_gateway, leases) if one.at not in self.unleased.leased_own)
-        return [one for one in unused if not any(at in one.block.range for at in others)]
+        unused = (gateway for gateway in filter(is_cni_gateway, leases) if gateway.at not in self.unleased.leased_own)
+        return [gateway for gateway in unused if not any(at in gateway.block.range for at in others)]
 
     def drop_spare_gateways(self, span: Range) -> None:
         for gateway in self.spare_gateways(span):

@@ -58,9 +58,9 @@ class Surveys(Part):
         )
         first = min(known, key=lambda lease: (lease.is_ending, lease.at), default=None)
         members = blake2b(" ".join(sorted((self.me, *self.members.others()))).encode(), digest_size=8).digest()
-        return HoldersFound(
-            question.number, (first,) if first else (), b"" if self.holders.is_recovering() else members
-        )
+        if self.holders.is_recovering():
+            members = b""
+        return HoldersFound(question.number, (first,) if first else (), members)
 
     def _surveyed(
         self, question: Callable[[int], HoldersWanted], done: Callable[[Survey], None], asked: Exchange[HoldersFound]
@@ -68,5 +68,5 @@ class Surveys(Part):
         own = self._holders(question(asked.number))
         answers = {self.me: own, **asked.answers}
         leases = {lease.lease: lease for answer in answers.values() for lease in answer.leases}
-        differing = (peer for peer, one in answers.items() if one.members != own.members or not one.members)
+        differing = (peer for peer, answer in answers.items() if answer.members != own.members or not answer.members)
         done(Survey(list(leases.values()), sorted(map(self.members.title, (*asked.silent, *differing)))))

@@ -51,8 +51,8 @@ MUTANTS = (
             Edit(
                 Allocator._attempt,
                 "        if item.waiter is not None:\n",
-                "        if isinstance(one, Vacancy) and len(pending.items) > 1:\n"
-                "            one = self._issuer.issue(item.verb, one)\n"
+                "        if isinstance(outcome, Vacancy) and len(pending.items) > 1:\n"
+                "            outcome = self._issuer.issue(item.verb, outcome)\n"
                 "        if item.waiter is not None:\n",
             ),
         ),

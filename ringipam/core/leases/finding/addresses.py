@@ -5,14 +5,14 @@ The request gets the first of these that exists:
 1. The lease that its id has already.
 2. A former address that the request names, if it is free or rests here.
 3. A free address of this host.
-4. If addresses rest here: a free address that another host grants within a moment, or else a resting address (S20).
+4. If addresses rest here: a free address that another host grants within a moment, or else a resting address.
 5. An address that another host grants. The hosts are asked for one source after the other.
 
 A grant only makes addresses free here. So the next attempt finds them in step 3.
 
-The error "no free address" must be true (safety.md S17). It comes only when every donor in reach has refused every
-source, and this host has no address that it may issue later. An address that this host does not possess, or that is in
-a strict rest, is never chosen.
+The error "no free address" must be true. It comes only when every donor in reach has refused every source, and this
+host has no address that it may issue later. An address that this host does not possess, or that is in a strict rest, is
+never chosen.
 """
 
 from __future__ import annotations
@@ -98,7 +98,9 @@ class AddressFinder(BaseFinder):
         self._chooser.check_open(item.sources.current)
         if verb.former and (former := self._find_former(item, verb, taken, class_)) is not None:
             return former
-        space, resting, must_wait = self.table.space, None, False
+        space = self.table.space
+        resting = None
+        must_wait = False
         for source in item.sources.current:
             _, issuable = self.ranges.extents(source)
             if item.waiter is not None and space.pick(*issuable) is None:
@@ -136,7 +138,11 @@ class AddressFinder(BaseFinder):
         """Whether a request got this lease before its range was drained. The same request gets the same lease."""
         is_plain = verb.subnet is None and not verb.pool and self.ranges.is_closed(lease.block)
         was_subnet = lease.block in self.pools.closed or lease.block == self.settings.subnet
-        return is_plain and was_subnet and any(one.subnet.family == lease.block.family for one in self.ranges.default)
+        return (
+            is_plain
+            and was_subnet
+            and any(source.subnet.family == lease.block.family for source in self.ranges.default)
+        )
 
     def _on_bridge(self, gateway: Lease) -> Lease:
         """Pick the gateway that is on the bridge.
@@ -144,11 +150,11 @@ class AddressFinder(BaseFinder):
         After a recovery a network can have two gateways, and its bridge accepts only the gateway that it already has.
         """
         same = (
-            one
-            for one in self.leases.of(gateway.id)
-            if (one.subnet, one.via, one.role) == (gateway.subnet, gateway.via, gateway.role)
+            lease
+            for lease in self.leases.of(gateway.id)
+            if (lease.subnet, lease.via, lease.role) == (gateway.subnet, gateway.via, gateway.role)
         )
-        return next((one for one in same if one.at in self.unleased.leased_own), gateway)
+        return next((lease for lease in same if lease.at in self.unleased.leased_own), gateway)
 
     # ── this host's addresses ────────────────────────────────────────────────────────────────────
 
@@ -228,7 +234,7 @@ class AddressFinder(BaseFinder):
             elif item.rests is Rests.SKIPPED:
                 item.stop_search(self._searches)
                 item.source_index, item.rests = 0, Rests.AWAITED
-            elif any(self._has_withheld(one, taken) for one in sources):
+            elif any(self._has_withheld(source, taken) for source in sources):
                 return True
             else:
                 text, holders = item.sources.text(), self._obstacles.owners(issuable, item.waiter)

@@ -35,7 +35,7 @@ class Wait(Enum):
     SPACE = auto()
     """Nothing fits here. A donor may still grant something, or this host has addresses that it may issue later."""
     FREE_ADDRESS = auto()
-    """Only resting addresses are left here. Other hosts are asked for a free address first (S20)."""
+    """Only resting addresses are left here. Other hosts are asked for a free address first."""
     OWNER = auto()
     """This host does not possess a claimed address, and asks its owner for it."""
     ADMISSION = auto()

@@ -98,8 +98,10 @@ class SourceChooser(Part):
     def _list_pools(self, sources: Sources, verb: Allocate | AllocateBlock) -> None:
         """Begin with the first pool that this host issues from. Draining pools serve only if all pools drain."""
         subnets = (self.pools.all[name].subnet for name in (verb.pool, *verb.next_pools) if name in self.pools.all)
-        sources.listed = tuple(Source(one, pooled=True) for one in subnets if self.ranges.contain(one))
-        staying = tuple(one for one in sources.listed if not self.ranges.is_closed(one.subnet)) or sources.listed
+        sources.listed = tuple(Source(subnet, pooled=True) for subnet in subnets if self.ranges.contain(subnet))
+        staying = (
+            tuple(source for source in sources.listed if not self.ranges.is_closed(source.subnet)) or sources.listed
+        )
         usable = tuple(filter(self.is_open, staying)) or staying
         sources.current, sources.held_back = usable[:1], usable[1:]
 
@@ -108,7 +110,7 @@ class SourceChooser(Part):
 
         Otherwise a free address of a pool on this host would win against asking other hosts for the first range.
         """
-        count = next((index for index, one in enumerate(sources.current) if one.subnet in self.ranges.last), 0)
+        count = next((index for index, source in enumerate(sources.current) if source.subnet in self.ranges.last), 0)
         if any(map(self.is_open, sources.current[:count])):
             sources.current, sources.held_back = sources.current[:count], sources.current[count:]
 
@@ -122,8 +124,8 @@ class SourceChooser(Part):
     def leave_out_closed(self, sources: Sources) -> None:
         """No new block is chosen in a draining range, not even for a request that names a smaller subnet."""
         first = sources.current[0].subnet
-        sources.current = tuple(one for one in sources.current if not self.ranges.is_closed(one.subnet))
-        sources.held_back = tuple(one for one in sources.held_back if not self.ranges.is_closed(one.subnet))
+        sources.current = tuple(source for source in sources.current if not self.ranges.is_closed(source.subnet))
+        sources.held_back = tuple(source for source in sources.held_back if not self.ranges.is_closed(source.subnet))
         if not sources.current:
             raise OutOfRangeError(self.pools.refusal_of_range(first.start))
 
