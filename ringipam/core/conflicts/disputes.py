@@ -139,7 +139,7 @@ class Disputes(Part):
             if owner or not self.possession.complete():
                 ranges = covering_ranges(exact, RANGES_PER_MESSAGE_MAX) if owner else exact
                 segments = (segment for piece in ranges for segment in self.possession.ring.segments(*piece))
-                yield owner, _Report(ranges, tuple(one for one in segments if one.claim.owner == owner))
+                yield owner, _Report(ranges, tuple(segment for segment in segments if segment.claim.owner == owner))
 
     def _tell(self) -> None:
         """Tell other owners which of their addresses are leased here, so that they do not issue them."""
@@ -151,7 +151,8 @@ class Disputes(Part):
                 self._number += 1
                 self._told[owner] = self._number, report
                 # The owner may not have these claims yet, or may have granted them on. Then it sends newer claims.
-                for page in segments_in(self.possession.ring, () if self.history.fenced else report.owned):
+                owned = () if self.history.fenced else report.owned
+                for page in segments_in(self.possession.ring, owned):
                     self.effects.send(owner, page)
                 dispute = Dispute(self._number, report.ranges, self.former.continues)
                 self.effects.send(owner, dispute)
@@ -165,7 +166,7 @@ class Disputes(Part):
         the owner even if the ring here names another peer. If the ring names `peer`, the report goes out at once.
         """
         reports = self._reports() if self._must_tell or not self.possession.complete() else ()
-        owed = {owner: one for owner, one in reports if one != self._confirmed.get(owner, _NO_REPORT)[1]}
+        owed = {owner: report for owner, report in reports if report != self._confirmed.get(owner, _NO_REPORT)[1]}
         if peer in owed and not self.members.gone(peer):
             self._tell_ms = self.effects.now
             self._checking.within()
@@ -184,7 +185,7 @@ class Disputes(Part):
         """A hash of what a peer owns in these ranges, and of the lasting leases there, as this host knows them."""
         owned = [part for piece in ranges for part in self.possession.ring.ranges_of(owner, *piece)]
         lines = (
-            f"{start} {end} {[one.lease for one in self.register.held_within(start, end)]}" for start, end in owned
+            f"{start} {end} {[lease.lease for lease in self.register.held_within(start, end)]}" for start, end in owned
         )
         return blake2b("\n".join(lines).encode(), digest_size=16).digest()
 
@@ -193,10 +194,10 @@ class Disputes(Part):
         _, report = self._confirmed.get(owner, _NO_REPORT)
         told = [
             Range(start, end)
-            for one in report.claims
-            if one.start < piece.end and piece.start < one.end
-            for start, end, claim in self.possession.ring.segments(one.start, one.end)
-            if claim == one.claim
+            for segment in report.claims
+            if segment.start < piece.end and piece.start < segment.end
+            for start, end, claim in self.possession.ring.segments(segment.start, segment.end)
+            if claim == segment.claim
         ]
         return difference(self.possession.ring.ranges_of(owner, *piece), told)
 

@@ -87,46 +87,69 @@ class Resolutions(Part):
         """An operator says that no other host uses these addresses."""
         within = Range(verb.start, verb.end)
         doubtful = Intervals(self.possession.in_conflict.within(*within))
-        carried = list(filter(None, (within.intersect(Range(*one[:2])) for one in self._disputes.carried())))
-        for part in carried if verb.take else ():
-            doubtful.add(*part)
+        carried = self._carried_within(within)
+        if verb.take:
+            for part in carried:
+                doubtful.add(*part)
         if not doubtful.size and within.size == 1 and not verb.take and self.unleased.accept(verb.start):
             self.effects.reply(request, ResolvedReport([address_text(verb.start)] * 2))
             return
-        if not doubtful.size and carried:
-            raise NotFoundError(NOT_OWNED)
-        if not doubtful.size:
-            text = "nothing is in doubt there: see `ringipam conflicts`"
-            raise NotFoundError(text, already_done=self.knows_documents())
-        if objection := next(filter(None, (self._objection(Range(*piece)) for piece in doubtful)), ""):
-            raise RequestError(objection)
+        self._check_resolvable(doubtful, carried)
         if verb.take:
             self._check_takeable(doubtful)
         for rival in self.displaced.within(*within):
             self._end_rival(rival)
         if verb.take:
-            unsettled = dict(self._unsettled(doubtful))
-            self._resolved = {
-                left: one
-                for piece, one in self._resolved.items()
-                for left in ([piece] if piece in unsettled else difference([piece], [within]))
-            }
-            self.possession.end_conflict(*within)
-            self._take(doubtful)
-            for part, unheard in unsettled.items():
-                why = f"it was resolved by hand, and {', '.join(map(name_of, unheard))} must be heard first"
-                self.possession.add_conflict(*part, (self.me, *unheard), unheard[0], why)
-                self._note_resolved(part, frozenset(unheard))
-            self._return(list(doubtful))
-            self._share()  # at once: others that keep the same user report it again, until they know its lease (S36)
+            self._resolve_by_taking(within, doubtful)
         else:
-            for conflict in self.possession.conflicts_within(*within):
-                piece = Range(*conflict[:2]).intersect(within)
-                parties = frozenset({conflict.source, *conflict.peers} - {"", self.me})
-                if piece is not None:
-                    self._note_resolved(piece, parties)
-            self._check()
-        start, end = min(start for start, _ in doubtful), max(end for _, end in doubtful)
+            self._resolve_by_waiting(within)
+        self._report_resolved(request, doubtful)
+
+    def _carried_within(self, within: Range) -> list[Range]:
+        """The addresses of a range that are leased here, and still have to be claimed from their owners."""
+        parts = (within.intersect(Range(*conflict[:2])) for conflict in self._disputes.carried())
+        return list(filter(None, parts))
+
+    def _check_resolvable(self, doubtful: Intervals, carried: list[Range]) -> None:
+        """Raise an error if nothing is in doubt, or if this host knows two holders of an address."""
+        if not doubtful.size and carried:
+            raise NotFoundError(NOT_OWNED)
+        if not doubtful.size:
+            text = "nothing is in doubt there: see `ringipam conflicts`"
+            raise NotFoundError(text, already_done=self.knows_documents())
+        for piece in doubtful:
+            if objection := self._objection(Range(*piece)):
+                raise RequestError(objection)
+
+    def _resolve_by_taking(self, within: Range, doubtful: Intervals) -> None:
+        """Take the leased addresses over, and end the conflicts. Unsettled addresses go on waiting for the parties."""
+        unsettled = dict(self._unsettled(doubtful))
+        self._resolved = {
+            left: resolution
+            for piece, resolution in self._resolved.items()
+            for left in ([piece] if piece in unsettled else difference([piece], [within]))
+        }
+        self.possession.end_conflict(*within)
+        self._take(doubtful)
+        for part, unheard in unsettled.items():
+            why = f"it was resolved by hand, and {', '.join(map(name_of, unheard))} must be heard first"
+            self.possession.add_conflict(*part, (self.me, *unheard), unheard[0], why)
+            self._note_resolved(part, frozenset(unheard))
+        self._return(list(doubtful))
+        self._share()  # at once: others that keep the same user report it again, until they know its lease (S36)
+
+    def _resolve_by_waiting(self, within: Range) -> None:
+        """Begin to wait for the parties of each conflict. A conflict whose parties all agree ends at once."""
+        for conflict in self.possession.conflicts_within(*within):
+            piece = Range(*conflict[:2]).intersect(within)
+            parties = frozenset({conflict.source, *conflict.peers} - {"", self.me})
+            if piece is not None:
+                self._note_resolved(piece, parties)
+        self._check()
+
+    def _report_resolved(self, request: int, doubtful: Intervals) -> None:
+        start = min(start for start, _ in doubtful)
+        end = max(end for _, end in doubtful)
         self.effects.log("warning", f"the conflict over {self.ranges.describe(start, end)} was resolved by hand")
         resolved = [address_text(start), address_text(end - 1)]
         self.effects.reply(request, ResolvedReport(resolved, self.waits_for(start, end) or UNSET))
@@ -159,7 +182,8 @@ class Resolutions(Part):
         brought = (lease for lease in self.holders.leases_within(*piece) if lease.lease in self.leases.lasting)
         for lease in (*self.register.held_within(*piece), *brought):
             own = self.leases.at(lease.at)
-            if (other := own if own not in (None, lease) else self.leases.block_over(lease.at)) is not None:
+            other = own if own not in (None, lease) else self.leases.block_over(lease.at)
+            if other is not None:
                 both = f"{holder_text(lease)} and {holder_text(other)}"
                 return f"{both} both have {lease.address}: first do what `ringipam conflicts` says"
         return ""
@@ -168,8 +192,15 @@ class Resolutions(Part):
 
     def waits_for(self, start: int, end: int) -> list[str]:
         """The hosts that still have to be heard about resolved conflicts in a range."""
-        found = [one for piece, one in self._resolved.items() if piece.start < end and start < piece.end]
-        missing = {peer for one in found for peer in one.parties if not self._agrees(peer, one.since_ms)}
+        resolutions = [
+            resolution for piece, resolution in self._resolved.items() if piece.start < end and start < piece.end
+        ]
+        missing = {
+            peer
+            for resolution in resolutions
+            for peer in resolution.parties
+            if not self._agrees(peer, resolution.since_ms)
+        }
         return sorted({name_of(peer) if self.members.gone(peer) else self.members.title(peer) for peer in missing})
 
     def _agrees(self, peer: str, since_ms: int) -> bool:
@@ -179,21 +210,22 @@ class Resolutions(Part):
             return probes is not None and probes.last_ms >= max(since_ms, probes.first_ms) + SILENT_MS
         speakers = self._successors(peer) if self.members.gone(peer) else [peer]
         return not speakers or any(
-            self.members.heard_ms.get(one, 0) >= since_ms + SILENT_MS
-            and self.members.alive_ms(one, self.effects.now) >= SILENT_MS
-            for one in speakers
+            self.members.heard_ms.get(speaker, 0) >= since_ms + SILENT_MS
+            and self.members.alive_ms(speaker, self.effects.now) >= SILENT_MS
+            for speaker in speakers
         )
 
     def _successors(self, peer: str) -> list[str]:
         """The members that may have the leases of a peer that is gone. The same name does not prove they have all."""
         name = name_of(peer)
         is_unique = name not in self.shared.namesakes and name != self.settings.name
-        return [one for one in self.members.others() if is_unique and name_of(one) == name]
+        return [member for member in self.members.others() if is_unique and name_of(member) == name]
 
     def _probed(self, peer: str, _: Ping) -> None:
         if peer in self.members.still_running and (link := self._links.link_to(peer)) is not None:
-            known, now = self._probes.get(peer), self.effects.now
-            self._probes[peer] = _Probes(link, known.first_ms if known and known.link == link else now, now)
+            known = self._probes.get(peer)
+            first_ms = known.first_ms if known and known.link == link else self.effects.now
+            self._probes[peer] = _Probes(link, first_ms, self.effects.now)
 
     def _raised(self, holder: str, dispute: Dispute) -> None:
         """Cancel the resolutions of addresses that a host reports again: the operator was wrong."""
@@ -209,10 +241,10 @@ class Resolutions(Part):
         self.timers.every(CHECK_MS, self._check)
 
     def _check(self) -> None:
-        for piece, one in list(self._resolved.items()):
+        for piece, resolution in list(self._resolved.items()):
             if self.displaced.within(*piece) or self._objection(piece):
                 self._cancel(piece, self.me)
-            elif all(self._agrees(peer, one.since_ms) for peer in one.parties):
+            elif all(self._agrees(peer, resolution.since_ms) for peer in resolution.parties):
                 del self._resolved[piece]
                 self.possession.end_conflict(*piece)
                 self._return([piece])
@@ -233,7 +265,7 @@ class Resolutions(Part):
                 "a removal is under way, and this host takes part in it: try again when the removal is over"
             )
         ring = self.possession.ring
-        managed = (part for one in self.ranges.all for part in doubtful.within(*one.range))
+        managed = (part for cidr in self.ranges.all for part in doubtful.within(*cidr.range))
         if not all(claim.owner for part in managed for claim in ring.columns(*part)[1]):
             raise NotReadyError(
                 "this host has not heard yet who owns the address: try again when this host reaches the other hosts"
@@ -271,20 +303,21 @@ class Resolutions(Part):
         * The owner withholds only the addresses that it knows to be leased here. It may be issuing the rest.
         * A removed peer issues nothing, but its host may still use the addresses.
         * Any host may use an address of a block that no container here has: the operator has only said that no two
-          containers have one address. Only the former owner knows who has reported the address, so every member is
-          heard.
+          containers have one address. Every member is heard, as only the former owner knows who has reported it.
         * A member that cannot be reached may have taken the same addresses.
         """
         for piece in doubtful:
             owners = list(filter(self._may_issue, self.possession.ring.owners(*piece)))
-            peers = {peer for one in self.possession.conflicts_within(*piece) for peer in one.peers}
+            peers = {peer for conflict in self.possession.conflicts_within(*piece) for peer in conflict.peers}
             takers = [*owners, *filter(self._may_issue, peers)]
             if any(self.leases.blocks_within(*piece)) and set(self.possession.ring.owners(*piece)) != {self.me}:
                 peers.update(self.members.others())
             untold = [part for owner in owners for part in self._disputes.untold(owner, piece)]
-            running = (one for one in peers if self.members.gone(one) and not self._agrees(one, self.effects.now))
+            running = (peer for peer in peers if self.members.gone(peer) and not self._agrees(peer, self.effects.now))
             if parties := sorted({*owners, *filter(self._may_issue, peers), *running}):
-                single = merged(sorted(one.span for one in self.holders.leases_within(*piece) if one.class_ != BLOCK))
+                single = merged(
+                    sorted(lease.span for lease in self.holders.leases_within(*piece) if lease.class_ != BLOCK)
+                )
                 settled = difference(single, untold) if all(map(self._is_alive, takers)) else ()
                 yield from ((part, parties) for part in difference([piece], settled))
 

@@ -24,7 +24,7 @@ TESTED = (
         "S34",
         "one-rival-for-an-address",
         "Of two holders that have lost their leases of one address, only the later one is named.",
-        Edit(DisplacedLeases.add, "key = ", "for one in self.within(*lease.span): self.end(one)\n    key = "),
+        Edit(DisplacedLeases.add, "key = ", "for rival in self.within(*lease.span): self.end(rival)\n    key = "),
     ),
     caught_by_tests(
         "design, disputes",
@@ -50,7 +50,7 @@ TESTED = (
         "A member relies on what a host has confirmed before it got the address back.",
         Edit(
             Disputes.unreported,
-            "if one != self._confirmed.get(owner, _NO_REPORT)[1]",
+            "if report != self._confirmed.get(owner, _NO_REPORT)[1]",
             "if owner not in self._confirmed",
         ),
     ),
@@ -78,7 +78,7 @@ TESTED = (
         "S34",
         "take-trusts-an-old-answer",
         "`--take` relies on what an owner has confirmed before it got the address back.",
-        Edit(Disputes.untold, "if claim == one.claim", "if True"),
+        Edit(Disputes.untold, "if claim == segment.claim", "if True"),
     ),
     caught_by_tests(
         "S27",
@@ -90,7 +90,7 @@ TESTED = (
         "S34",
         "take-waits-for-nobody",
         "`--take` ends the conflict over an address without a lease here, before its reporter was heard.",
-        Edit(Resolutions.resolve, "dict(self._unsettled(doubtful))", "{}"),
+        Edit(Resolutions._resolve_by_taking, "dict(self._unsettled(doubtful))", "{}"),
     ),
     caught_by_tests(
         "S34",
@@ -120,7 +120,7 @@ TESTED = (
         "S36",
         "taken-user-is-not-shared",
         "Other hosts that keep the same user renew the conflict before the host that took the address tells them.",
-        Edit(Resolutions.resolve, "self._share()", "pass"),
+        Edit(Resolutions._resolve_by_taking, "self._share()", "pass"),
     ),
     caught_by_tests(
         "S34",
