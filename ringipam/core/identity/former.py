@@ -78,9 +78,9 @@ class FormerPeers:
 
     def note_reconciled(self, leases: Iterable[Lease]) -> None:
         """Remember leases that end as containers' leases. Lost data may have claims with the same numbers."""
-        last = max([self._history.issued_after, *(one.after for one in self.sought.values())])
+        last = max([self._history.issued_after, *(search.after for search in self.sought.values())])
         self.store_reconciled(
-            [one.lease for one in leases if one.lease <= last and one.class_ == CONTAINER and not one.via]
+            [lease.lease for lease in leases if lease.lease <= last and lease.class_ == CONTAINER and not lease.via]
         )
 
     def has_forgotten(self, claim: Lease, after: str) -> bool:
@@ -155,5 +155,7 @@ class FormerPeers:
         heard = [set(self.sought[peer].answered) for peer in removed if peer in self.sought]
         heard += [set() for peer in removed if self.is_unsought(peer)]
         return [
-            peer for peer in self._history.others() if any(peer not in one for one in heard) and peer not in removed
+            peer
+            for peer in self._history.others()
+            if any(peer not in answered for answered in heard) and peer not in removed
         ]

@@ -1,5 +1,4 @@
-"""Decides whether this peer's data is current, from what the members remember of it (docs/design/identity.md,
-"Identity").
+"""Decides whether this peer's data is current, from what the members remember of it.
 
     start, or all links lost ──▶ unconfirmed ── every member has answered ──▶ confirmed
                                       └── a member remembers more, or a copy of this peer runs ──▶ fenced
@@ -12,7 +11,7 @@ A position that is not in the history *fences* the peer for good, even if it was
 never issue or grant again (safety.md S12, S23).
 
 It does not matter whether a member that answers is itself unconfirmed, or was off for long: any member that remembers
-more has to answer, too.
+more has to answer, too. See docs/design/identity.md, "Identity".
 """
 
 from __future__ import annotations
@@ -81,10 +80,10 @@ class History:
 
         If the data is old, this host has issued the later leases without knowing that (recovery/recovery.py).
         """
-        self.doubted_at = (
-            keys.DOUBTED_AT.read(stored.meta) if keys.DOUBTED_AT.is_in(stored.meta) else self.commits.at_start
-        )
+        self.doubted_at = self.commits.at_start
         """The last commit from before the data became doubtful. An old disk can have made many commits since."""
+        if keys.DOUBTED_AT.is_in(stored.meta):
+            self.doubted_at = keys.DOUBTED_AT.read(stored.meta)
         self.was_current = False
         """All members have once confirmed the data of this process. So it knows the leases that its containers have."""
         self.copy_until_ms = 0

@@ -46,6 +46,9 @@ AFTER_REJOIN = (
     " not listed under its id, or claim its address right after the {} if no other holder has it"
 )
 """The condition for removing this host's old peer, which frees addresses that only the old peer knew to be leased."""
+LEASES_KEPT = (
+    "kept: each address is claimed from its current owner; `ringipam conflicts` lists those that another host uses now"
+)
 NO_WITNESS = (
     "no member of the ring can be reached, and a member must know the new peer first. That member must also have"
     " learned the plan and the addresses of all users and machines, which takes a few seconds. Try again when a member"
@@ -176,8 +179,8 @@ class Rejoins(Part):
     def vouch(self, sender: str, introduce: Introduce) -> None:
         """Be the witness of a rejoin: store the new peer of the sender, then confirm it (S4).
 
-        The sender forgets the ring and relies on this host. If several hosts rejoin at once, the host with the least id
-        goes last.
+        The sender forgets the ring and relies on this host.
+        If several hosts rejoin at once, the host with the least id goes last.
         """
         if name_of(introduce.member.peer) != name_of(sender) or not self.possession.cluster:
             return
@@ -219,16 +222,15 @@ class Rejoins(Part):
     def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
         same_ring = self._stays_in_ring()
         owns_still = same_ring and not self.members.gone(self.me)
-        leases = *self._kept_leases(), *self.displaced, *([] if same_ring else self._shared_leases())
+        leases = [*self._kept_leases(), *self.displaced]
+        if not same_ring:
+            leases += self._shared_leases()
         once = AFTER_REJOIN.format("removal" if owns_still else "rejoin")
         return RejoinReport(
             from_=self.me,
             to=successor,
             leases=list(map(LeaseReport.of, leases)),
-            becomes="dropped"
-            if verb.drop_leases
-            else "kept: each address is claimed from its current owner; `ringipam conflicts` lists those that another"
-            " host uses now",
+            becomes="dropped" if verb.drop_leases else LEASES_KEPT,
             next=f"ringipam remove-peer {self.me} --off" if owns_still else "",
             once=once if owns_still or self.members.me.standing is Standing.REMOVED else "",
         )
@@ -268,7 +270,7 @@ class Rejoins(Part):
             self.former.sought.clear()
             known = self.me, *self.members.others()
             self.former.needs_no_replica.update(peer for peer in known if name_of(peer) == self.settings.name)
-            rivals = [one for one in rivals if same_ring and one.class_ in LASTING]
+            rivals = [rival for rival in rivals if same_ring and rival.class_ in LASTING]
         self._begin_anew(rivals, same_ring=same_ring)
         if self.members.me.standing is Standing.REMOVED:
             self.effects.put(keys.CONTINUES, self.me)
@@ -293,7 +295,8 @@ class Rejoins(Part):
         successor = self.former.successor
         self.effects.change(BeginAnew(successor))
         self.shared.pass_server_on(successor)
-        source, in_conflict = self.me if same_ring else successor, Intervals()
+        source = self.me if same_ring else successor
+        in_conflict = Intervals()
         for rival in rivals:
             self.displaced.add(rival)
             for piece in difference([rival.span], list(in_conflict.within(*rival.span))):

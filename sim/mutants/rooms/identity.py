@@ -45,7 +45,7 @@ TESTED = (
         "S27",
         "removed-before-the-last-replica",
         "A host agrees to the removal of its former peer before it has asked all members for its leases.",
-        Edit(FormerPeers.unanswered, "if any(peer not in one for one in heard) and", "if False and"),
+        Edit(FormerPeers.unanswered, "if any(peer not in answered for answered in heard) and", "if False and"),
     ),
     caught_by_tests(
         "S41",
