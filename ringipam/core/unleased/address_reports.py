@@ -48,9 +48,11 @@ def write_needs(parts: Iterable[Mapping[int, str]]) -> str:
     left = LENGTH_MAX
     for needs in parts:
         for use in sorted(set(needs.values())):
-            for start, end in to_ranges(sorted(address for address, its in needs.items() if its == use)):
+            for start, end in to_ranges(sorted(address for address in needs if needs[address] == use)):
                 text = f"{address_text(start)}-{address_text(end - 1)}" if end - start > 1 else address_text(start)
-                left -= len(text) + 1 + (0 if use in found else len(f'"{use}":"",'))
+                left -= len(text) + 1
+                if use not in found:
+                    left -= len(f'"{use}":"",')
                 if left > 0:
                     found.setdefault(use, []).append(text)
     return json.encode({use: " ".join(texts) for use, texts in found.items()}).decode() if found else ""
@@ -58,13 +60,15 @@ def write_needs(parts: Iterable[Mapping[int, str]]) -> str:
 
 def read_needs(content: str) -> dict[int, str]:
     """Return the addresses that a host needs itself, and what for."""
+    if not content:
+        return {}
     needs: dict[int, str] = {}
     try:
-        for use, texts in json.decode(content, type=dict[str, str]).items() if content else ():
+        for use, texts in json.decode(content, type=dict[str, str]).items():
             for text in texts.split():
                 first, _, last = text.partition("-")
                 start = parse_address(first)
-                end = min((parse_address(last) if last else start) + 1, start + COUNT_MAX - len(needs))
+                end = min(parse_address(last or first) + 1, start + COUNT_MAX - len(needs))
                 needs |= dict.fromkeys(range(start, end), use)
     except (DecodeError, ValidationError, RequestError):
         return {}

@@ -94,7 +94,7 @@ def _outside(pieces: tuple[Range, ...], holes: tuple[Range, ...]) -> tuple[Range
 @lru_cache(maxsize=256)
 def _inside(pieces: tuple[Range, ...], networks: tuple[Range, ...]) -> tuple[Range, ...]:
     """Cached like `_outside`."""
-    return tuple(both for piece in pieces for one in networks if (both := one.intersect(piece)))
+    return tuple(both for piece in pieces for network in networks if (both := network.intersect(piece)))
 
 
 @lru_cache(maxsize=4_096)
@@ -180,7 +180,9 @@ class UnleasedAddresses:
         return self._needed
 
     def _update_needed(self) -> None:
-        near, members, ranges = self._networks().cidrs, self._members, self._ranges
+        near = self._networks().cidrs
+        members = self._members
+        ranges = self._ranges
         here = self.own, self.own_in_blocks
         key = self._shared.needs_changes, members.standings, self._effects.now // HOUR_MS, near, ranges.all, here
         if key != self._needed_for or (self._lent and self._compare_lent()):
@@ -188,13 +190,14 @@ class UnleasedAddresses:
             lent = (at for needs in self._shared.needs.values() for at, use in needs.items() if use == LENT)
             self._lent = {at: self._register.at(at) is None for at in lent}
             present = {self._me, *self._members.others()}
+            reports = self._shared.needs
             self._needed = {
                 address: Need(name_of(peer), use if peer in present else HAD)
-                for peer, needs in sorted(self._shared.needs.items(), key=lambda one: (one[0] in present, one[0]))
-                for address, use in needs.items()
+                for peer in sorted(reports, key=lambda peer: (peer in present, peer))
+                for address, use in reports[peer].items()
                 if (peer in present or (use in {OWN, HAD, USED, BRIDGE, LENT} and self._is_missed(peer)))
                 and not (use == BRIDGE and members.stays(peer))
-                and not (peer == self._me and use == FOUND and any(address in one.range for one in near))
+                and not (peer == self._me and use == FOUND and any(address in network.range for network in near))
             }
             # A member's own address overrides other reports. If several members have it, this host is named.
             for peer in (*sorted(present - {self._me}), self._me):
@@ -260,7 +263,10 @@ class UnleasedAddresses:
     def hosts_with(self, address: int) -> list[str]:
         """The names of the members that have an address as their own now."""
         others = (peer for peer in self._members.others() if self.has_told_as_own(peer, address))
-        return sorted({*map(name_of, others), *([name_of(self._me)] if address in self.own else ())})
+        hosts = set(map(name_of, others))
+        if address in self.own:
+            hosts.add(name_of(self._me))
+        return sorted(hosts)
 
     def gateways_here(self) -> list[int]:
         """The addresses of this host on the bridges and ports that only its containers may be connected to."""
@@ -279,8 +285,8 @@ class UnleasedAddresses:
         After changes on both sides of a partition, either side may have given an address to somebody else.
         """
         versions = self._shared.documents.get(f"{SEARCHED}{group}", ())
-        first, *others = [one.content.partition(GONE)[0].split() for one in versions] or [[]]
-        return first[:1] + [address for address in first[1:] if all(address in one for one in others)]
+        first, *others = [version.content.partition(GONE)[0].split() for version in versions] or [[]]
+        return first[:1] + [address for address in first[1:] if all(address in words for words in others)]
 
     def is_accepted(self, address: int) -> bool:
         """Whether an operator has accepted the device that answers for this address."""
@@ -303,8 +309,8 @@ class UnleasedAddresses:
         unneeded = _outside(tuple(pieces), self._spans)
         if not self.taken:
             return unneeded
-        taken = [Range(at, at + 1) for one in pieces for at in self.taken.irange(one.start, one.end - 1)]
-        used = [one for one in taken if not self.is_accepted(one.start)]
+        taken = [Range(at, at + 1) for piece in pieces for at in self.taken.irange(piece.start, piece.end - 1)]
+        used = [span for span in taken if not self.is_accepted(span.start)]
         return difference(unneeded, used) if used else unneeded
 
     @property
@@ -328,9 +334,11 @@ class UnleasedAddresses:
             # needs, a member may be behind any bridge.
             members = set(self._members_addresses())
             silent = not self._shared.needs.keys() >= set(self._members.others())
-            outer = (nets for nets in bridges if silent or any(at in one.range for one in nets for at in members))
-            near = (*own, *(one for nets in outer for one in nets))
-            ranges = tuple(one.range for one in near)
+            outer = (
+                nets for nets in bridges if silent or any(at in network.range for network in nets for at in members)
+            )
+            near = (*own, *(network for nets in outer for network in nets))
+            ranges = tuple(network.range for network in near)
             self._near = _Networks(near, ranges, tuple(chain(*merged(ranges))))
         return self._near
 
@@ -357,7 +365,7 @@ class UnleasedAddresses:
         before = bisect_right(networks.bounds, start)
         if before % 2 == 0 and before == bisect_left(networks.bounds, end):
             return False  # it lies between the networks
-        near = filter(None, (one.intersect(Range(start, end)) for one in networks.ranges))
+        near = filter(None, (network.intersect(Range(start, end)) for network in networks.ranges))
         unknown = [at for span in near for at in range(*span) if at not in self._clear and not self._answered(at)]
         self.want(unknown, urgent=True)
         return bool(unknown)
@@ -403,12 +411,12 @@ class UnleasedAddresses:
         # The sample takes every `AHEAD`th answer, so it finds each block with that many answers.
         filled = {block.span for block in map(block_over, self.taken.keys()[AHEAD::AHEAD]) if block is not None}
         for piece in difference(pieces, sorted(filled)) if filled else pieces:
-            for one in self.near:
-                if (span := one.range.intersect(piece)) is not None:
+            for network in self.near:
+                if (span := network.range.intersect(piece)) is not None:
                     self._look_ahead(space, span, AHEAD)
 
     def _look_ahead(self, space: Space, span: Range, count: int) -> list[int]:
-        free = (at for one in space.free.within(*span) for at in range(*one))
+        free = (at for piece in space.free.within(*span) for at in range(*piece))
         ahead = list(islice((at for at in free if at not in self.taken or self.is_accepted(at)), count))
         self.want([at for at in ahead if self._clear.get(at, 0) < self._effects.now + RENEW_MS])
         return ahead
@@ -459,7 +467,9 @@ class UnleasedAddresses:
             self._clear.clear()
             self.wanted, self._searched = {}, set()
             self._effects.retry_requests = True
-        self._told, self._heard_ms, self.silent_ms = (near, bridged), now, 0
+        self._told = near, bridged
+        self._heard_ms = now
+        self.silent_ms = 0
         for address, answer in answers.items():
             self._clear.pop(address, None)
             known = self.taken.pop(address, None)
@@ -505,6 +515,6 @@ class UnleasedAddresses:
         now = self._effects.now
         for address in [at for at, until_ms in self._clear.items() if until_ms <= now]:
             del self._clear[address]
-        for address in [at for at, one in self.taken.items() if one.since_ms + VALID_MS <= now]:
+        for address in [at for at, stranger in self.taken.items() if stranger.since_ms + VALID_MS <= now]:
             del self.taken[address]
         self.expected_ms = {at: until_ms for at, until_ms in self.expected_ms.items() if now < until_ms}

@@ -65,7 +65,8 @@ class Gateways:
         A holder refuses any gateway. A mere doubt refuses only a new gateway, or no container could start anywhere.
         """
         address, shown = verb.address, address_text(verb.address)
-        owner, (leases, answers, silent) = self._possession.ring.at(address).owner, heard
+        owner = self._possession.ring.at(address).owner
+        leases, answers, silent = heard
         if (ended := self.offered_to_machine(address)) is not None:
             return may_still_use(ended.lease)
         if (holder := self.holder_of_gateway(address, leases)) is not None:
@@ -180,7 +181,7 @@ class Gateways:
         """The leases that conflict with a gateway of this host. A lease that was claimed here stands for this host."""
         there = [at for at in self._unleased.gateways_here() if at not in self._holders.configured]
         lasting = filter(None, map(self._register.at, there))
-        others = (one for one in lasting if one.class_ == GROUP or one.host != self._settings.name)
+        others = (lease for lease in lasting if lease.class_ == GROUP or lease.host != self._settings.name)
         containers = filter(_is_in_container, filter(None, map(self._leases.at, there)))
         return [*(lease for lease in others if not self.may_keep_gateway(lease.at)), *containers]
 

@@ -64,7 +64,9 @@ class ProbeExchange(Part):
         is_first = not self.unleased.is_watched
         self.unleased.heard(verb.near, verb.bridged, verb.answers, self._is_held, is_searching=verb.is_searching)
         self.effects.retry_requests |= self.unleased.named != verb.named
-        self.unleased.named, self.unleased.macs, self.unleased.on_ports = verb.named, verb.macs, verb.on_ports
+        self.unleased.named = verb.named
+        self.unleased.macs = verb.macs
+        self.unleased.on_ports = verb.on_ports
         told = {**dict.fromkeys(sorted(self.unleased.talked_to), TALKS), **verb.needs, **self._gateways()}
         needs = {at: use for at, use in told.items() if not self._is_ours(at)}
         kept = {at: OWN for at in verb.kept if not self._is_ours(at)}
@@ -121,7 +123,7 @@ class ProbeExchange(Part):
         self._found_ms = {
             at: seen_ms
             for at, seen_ms in self._found_ms.items()
-            if now < seen_ms + HAD_MS and not any(at in one.range for one in near)
+            if now < seen_ms + HAD_MS and not any(at in network.range for network in near)
         } | dict.fromkeys(found, now)
 
     def _parted(self, needs: dict[int, str]) -> tuple[dict[int, str], dict[int, str]]:
@@ -194,8 +196,9 @@ class ProbeExchange(Part):
     def answer(self, *, at_once: bool = False) -> None:
         """Answer the daemon if there is work for it."""
         is_new = self._talked_to != self.unleased.talked_to or self.unleased.named != self.shared.named
-        for request, verb in self._parked.items() if at_once or is_new or self.unleased.wanted else ():
-            self._parked.answer(request, self._next(verb))
+        if at_once or is_new or self.unleased.wanted:
+            for request, verb in self._parked.items():
+                self._parked.answer(request, self._next(verb))
 
     def _next(self, verb: LookAround) -> ToSearch:
         return ToSearch([] if verb.is_searching else self.unleased.next_search(), self.shared.named)
