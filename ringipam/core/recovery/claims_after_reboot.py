@@ -72,7 +72,7 @@ class ClaimsAfterReboot(Part):
     def is_newer(self, peer: str, commit: int) -> bool:
         """Whether a replica is newer than all that were read. An older replica has leases that have ended since."""
         known = self.read.get(peer), self.former.sought.get(peer)
-        return all(commit > one.commit for one in known if one is not None)
+        return all(commit > progress.commit for progress in known if progress is not None)
 
     def note(self, peer: str, commit: int, leases: Iterable[Lease], *, is_partial: bool) -> None:
         """Store the claims and blocks of a replica. Only a whole replica proves that those it lacks have ended."""
@@ -80,12 +80,14 @@ class ClaimsAfterReboot(Part):
             return
         read = self.read.get(peer) or _Read(0, self.former.sought[peer].after, [], {})
         lasting = list(filter(_outlives_reboot, leases))
-        forgotten = [one for one in lasting if self.former.has_forgotten(one, read.after)]
-        self._keep_claimed([*forgotten, *(one for one in lasting if one.lease in self.leases.by_number)])
-        found = {one.lease: one for one in forgotten if self.ranges.of(one.at) is not None and self._is_needed(one)}
+        forgotten = [lease for lease in lasting if self.former.has_forgotten(lease, read.after)]
+        self._keep_claimed([*forgotten, *(lease for lease in lasting if lease.lease in self.leases.by_number)])
+        found = {
+            lease.lease: lease for lease in forgotten if self.ranges.of(lease.at) is not None and self._is_needed(lease)
+        }
         if is_partial:
             read.reached.update({number: max(commit, read.reached.get(number, 0)) for number in found})
-        kept = {one.lease: one for one in read.leases if is_partial or read.reached.get(one.lease, 0) > commit}
+        kept = {lease.lease: lease for lease in read.leases if is_partial or read.reached.get(lease.lease, 0) > commit}
         both = list((kept | found).values())
         self._store(peer, read._replace(commit=read.commit if is_partial else commit, leases=both))
 
@@ -131,11 +133,11 @@ class ClaimsAfterReboot(Part):
         The choice is stored, as the takeover can end after a restart.
         """
         leases = list(self._waiting(filter(self.members.is_fenced_off, self.read)))
-        numbers = {one.lease for one in leases}
+        numbers = {lease.lease for lease in leases}
         for peer, read in self.read.items():
-            if new := numbers.intersection(one.lease for one in read.leases).difference(read.wanted):
+            if new := numbers.intersection(lease.lease for lease in read.leases).difference(read.wanted):
                 self._store(peer, read._replace(wanted=[*read.wanted, *sorted(new)]))
-        return [one.span for one in leases]
+        return [lease.span for lease in leases]
 
     def restore(self) -> None:
         """Begin the leases of removed peers once their addresses arrive. Call this before serving waiting requests."""
@@ -143,9 +145,8 @@ class ClaimsAfterReboot(Part):
             if member.standing is Standing.LEFT:  # it was another machine, and has released its leases
                 self._forget(member.peer)
         # Gossip can bring a takeover ahead of the news that its peer is removed.
-        is_over = (
-            self.members.gone if self._ring_changes == self.possession.ring_changes else self.members.is_fenced_off
-        )
+        has_ring_changed = self._ring_changes != self.possession.ring_changes
+        is_over = self.members.is_fenced_off if has_ring_changed else self.members.gone
         self._ring_changes = self.possession.ring_changes
         departed = [] if self.history.fenced else list(filter(is_over, self.read))
         wanted = {number for peer in departed for number in self.read[peer].wanted}
@@ -169,7 +170,7 @@ class ClaimsAfterReboot(Part):
         """Begin a lease. If its id has got a later lease since, a repeated request must still get the later lease."""
         if not self._is_needed(lease):
             return
-        if any(one.lease > lease.lease for one in self.leases.of(lease.id)):
+        if any(held.lease > lease.lease for held in self.leases.of(lease.id)):
             lease = lease.changed({OVERTAKEN: "1"})
         self.table.begin(lease)
         self.former.restores += 1
@@ -183,12 +184,12 @@ class ClaimsAfterReboot(Part):
         return self._merged[key]
 
     def _waiting(self, peers: Iterable[str]) -> Iterator[Lease]:
-        return (one for one in self._latest(peers) if self._may_come(one) and self._is_needed(one))
+        return (lease for lease in self._latest(peers) if self._may_come(lease) and self._is_needed(lease))
 
     def _may_come(self, lease: Lease) -> bool:
         """Whether a takeover may still bring a lease's addresses. If another host has any, the lease had ended."""
         owners = self._other_owners(lease)
-        others = (one for one in owners if one and name_of(one) != self.settings.name)
+        others = (owner for owner in owners if owner and name_of(owner) != self.settings.name)
         is_withheld = self.possession.suspended.first(*lease.span) is not None
         return (bool(owners) or is_withheld) and all(map(self.members.gone, others))
 
@@ -202,7 +203,7 @@ class ClaimsAfterReboot(Part):
     def _store(self, peer: str, read: _Read) -> None:
         self.read[peer] = read
         self._merged.clear()
-        leases = [one.as_json() for one in read.leases]
+        leases = [lease.as_json() for lease in read.leases]
         self.effects.put(keys.AFTER_REBOOT.of(peer), (read.commit, read.after, leases, read.reached, read.wanted))
 
     def _forget(self, peer: str) -> None:
@@ -225,12 +226,14 @@ def _joined(reads: list[_Read]) -> dict[str, Lease]:
 
     A lease is marked as overtaken if a peer that lacked it has given the same id a later lease.
     """
-    leases = {one.lease: one for read in reads for one in read.leases}
+    leases = {lease.lease: lease for read in reads for lease in read.leases}
     for read in reads:
-        known = {one.lease for one in read.leases}
+        known = {lease.lease for lease in read.leases}
         last = {leases[number].id: number for number in sorted(known)}
-        earlier = (one for one in leases.values() if one.lease < last.get(one.id, "") and one.lease not in known)
-        leases |= {one.lease: one.changed({OVERTAKEN: "1"}) for one in earlier}
+        earlier = (
+            lease for lease in leases.values() if lease.lease < last.get(lease.id, "") and lease.lease not in known
+        )
+        leases |= {lease.lease: lease.changed({OVERTAKEN: "1"}) for lease in earlier}
     return leases
 
 
@@ -245,4 +248,4 @@ def _without_replaced(leases: dict[str, Lease]) -> list[Lease]:
 
 
 def _clashes(lease: Lease, others: Iterable[Lease]) -> bool:
-    return any(one.at == lease.at or exclude_each_other(one, lease) for one in others)
+    return any(other.at == lease.at or exclude_each_other(other, lease) for other in others)

@@ -138,7 +138,9 @@ class Recovery(Part):
         """
         if self.history.on_hold or not self.shared.compared:
             return
-        new = (one for one in self.former.peers if not (self.members.gone(one) or self.shared.has_named_former(one)))
+        new = (
+            peer for peer in self.former.peers if not (self.members.gone(peer) or self.shared.has_named_former(peer))
+        )
         documents = {f"{FORMER}{peer}": self.me for peer in new}
         if f"{FORMER}{self.me}" in self.shared.contents:
             documents[f"{FORMER}{self.me}"] = ""
@@ -201,7 +203,7 @@ class Recovery(Part):
     ) -> None:
         """Restore from the first replica. `unknown` leases stay, unless a `newer` replica of this peer lacks them."""
         self._searching = False
-        kept = {one.lease: one for one in (self.leases if newer is None else newer) if one.lease in unknown}
+        kept = {lease.lease: lease for lease in (self.leases if newer is None else newer) if lease.lease in unknown}
         replica, _ = found.replicas[peer]
         note = partial(self._note_fetched, peer, found, leases)
         self._restore(Fetched(peer, leases, kept, self._rules.replaces_disk(peer, replica)), note)
@@ -215,10 +217,10 @@ class Recovery(Part):
             self._note_search(peer, found.not_ahead(peer), replica.commit, leases if is_whole else ())
         # The fetched peer may itself have been waiting for replicas of earlier peers. Any member can have those.
         for earlier in self._rules.former_peers(self.members.others()):
-            its = [lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier]
+            of_earlier = [lease for lease in leases if self.possession.ring.at(lease.at).owner == earlier]
             # A member that has just started can still report the earlier peer as alive.
-            if earlier != peer and (its or earlier == self.me or not self.members.reachable(earlier)):
-                self._note_search(earlier, leases=its if is_whole else ())
+            if earlier != peer and (of_earlier or earlier == self.me or not self.members.reachable(earlier)):
+                self._note_search(earlier, leases=of_earlier if is_whole else ())
 
     def _restore(self, fetched: Fetched, note: Callable[[], None]) -> None:
         """Take the leases of a former peer.
@@ -272,7 +274,7 @@ class Recovery(Part):
         first = ReplicaSearch(0, self.history.issued_after if peer == self.me else "", ())
         before = self.former.sought.get(peer) or self.former.left_behind.get(peer, first)
         after = max([before.after, *(lease.lease for lease in leases if lease.lease not in self.leases.by_number)])
-        heard = sorted(one for one in {*before.answered, *answered} if not self.members.gone(one))
+        heard = sorted(member for member in {*before.answered, *answered} if not self.members.gone(member))
         self.former.seek(peer, ReplicaSearch(max(commit, before.commit), after, tuple(heard)))
 
     def _ask_returned(self) -> None:
@@ -286,7 +288,7 @@ class Recovery(Part):
                 self.former.seek(peer, None)
             elif back and not (self._searching or self.history.fenced):
                 self._searching = True
-                without = [one for one in self.members.others() if one not in back]
+                without = [member for member in self.members.others() if member not in back]
                 done = partial(self._found_late, peer, sought.commit)
                 self._listings.find(done, without=without, former=self.former.sought)
 

@@ -63,7 +63,9 @@ class ReplicaMerge(Part):
 
     def former_peers(self, known: Iterable[str]) -> list[str]:
         """The peers that this host was before its disk was lost. With an old disk, that is also this peer itself."""
-        done = {*self.former.peers, *self.settled, self.me, *(self._earlier if self.history.fenced else ())}
+        done = {*self.former.peers, *self.settled, self.me}
+        if self.history.fenced:
+            done.update(self._earlier)
         done.update(self.former.left_behind)  # the late search knows which of their replicas count
         found = [peer for peer in known if name_of(peer) == self.settings.name and peer not in done]
         return [self.me, *found] if self.history.lost_data and self.me not in self.settled else found
@@ -129,7 +131,7 @@ class ReplicaMerge(Part):
         This does not work for a partial replica, which still has leases that have ended. After a clock was set back, a
         new number is only greater than the numbers of the leases that have not ended.
         """
-        had = (one.lease for one in leases if one.lease == after or one.lease in self.leases.by_number)
+        had = (lease.lease for lease in leases if lease.lease == after or lease.lease in self.leases.by_number)
         return min(after, max(had, default=""))
 
     # ── leases ─────────────────────────────────────────────────────────────────────────────────────
@@ -162,19 +164,23 @@ class ReplicaMerge(Part):
         # grant, once the ring of that disk is no longer known.
         was_old = self.was_old(peer)
         # The host that got an address may have passed it on. Only a removal takes an address without a grant.
-        own_peers = (one.peer for one in self.members.all() if name_of(one.peer) == self.settings.name)
+        own_peers = (member.peer for member in self.members.all() if name_of(member.peer) == self.settings.name)
         only_grants = not (was_old or any(map(self.members.gone, own_peers)))
 
         def is_current(lease: Lease) -> bool:
             earlier = self.old_ring.columns(*lease.span)[1] if replaces else ()
-            claims = [one for one in self.possession.ring.columns(*lease.span)[1] if one not in earlier]
-            away = [one for one in claims if one.owner and name_of(one.owner) != self.settings.name]
-            granted = any(one.writer == peer or only_grants for one in away)
+            claims = [claim for claim in self.possession.ring.columns(*lease.span)[1] if claim not in earlier]
+            away = [claim for claim in claims if claim.owner and name_of(claim.owner) != self.settings.name]
+            granted = any(claim.writer == peer or only_grants for claim in away)
             granted &= not (is_late and was_old)
-            lasting = (one for one in self.register.within(*lease.span) if one.held and one.claim.owner == peer)
-            later = (one.lease for one in lasting if one.lease.lease >= lease.lease)  # a claim can become a device
-            proofs = (one for one in later if one.lease == lease.lease or not was_old)
-            return not granted and not any(exclude_each_other(lease, one) for one in proofs)
+            lasting = (
+                change for change in self.register.within(*lease.span) if change.held and change.claim.owner == peer
+            )
+            later = (
+                change.lease for change in lasting if change.lease.lease >= lease.lease
+            )  # a claim can become a device
+            proofs = (proof for proof in later if proof.lease == lease.lease or not was_old)
+            return not granted and not any(exclude_each_other(lease, proof) for proof in proofs)
 
         numbers = {lease.lease for lease in own}
 
@@ -200,23 +206,28 @@ class ReplicaMerge(Part):
         if not self.history.fenced or peer == self.me or self.members.gone(self.me):
             return set()
         own = self.leases.by_number
-        got_back = (one.lease for one in leases if one.lease in own or self.old_ring.at(one.at).owner == self.me)
-        last, of = max(got_back, default=""), defaultdict[str, list[Lease]](list)
+        got_back = (
+            lease.lease for lease in leases if lease.lease in own or self.old_ring.at(lease.at).owner == self.me
+        )
+        last = max(got_back, default="")
+        by_id: defaultdict[str, list[Lease]] = defaultdict(list)
         for lease in leases:
-            of[lease.id].append(lease)
+            by_id[lease.id].append(lease)
         leased = {lease.at for lease in leases}
 
         def may_be_in_use(lease: Lease) -> bool:
             """The holder of a claim outlives a reboot. After a reboot, `peer` found neither lease nor routes."""
             is_claimed = has_rebooted and lease.class_ == STATIC and lease.at not in leased
-            return is_claimed or not self._is_outdated(lease, of[lease.id])
+            return is_claimed or not self._is_outdated(lease, by_id[lease.id])
 
-        return {one.lease for one in self.leases if one.lease > last and may_be_in_use(one)}
+        return {lease.lease for lease in self.leases if lease.lease > last and may_be_in_use(lease)}
 
     def outliving_reboot(self, peer: str, leases: Iterable[Lease]) -> list[Lease]:
         """The leases from another boot that count: claims, blocks and marks whose addresses this peer would issue."""
-        lasting = (one for one in leases if one.class_ != CONTAINER) if self.shared.was_restored_by(peer) else ()
-        return [one for one in lasting if self.possession.ring.at(one.at).owner == self.me]
+        if not self.shared.was_restored_by(peer):
+            return []
+        lasting = (lease for lease in leases if lease.class_ != CONTAINER)
+        return [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]
 
     def hidden_claims(self, peer: str, leases: Iterable[Lease], after: str) -> list[Lease]:
         """The claims and blocks that an old disk has forgotten, and whose addresses it leases to other holders.
@@ -227,21 +238,21 @@ class ReplicaMerge(Part):
         """
 
         def is_hidden(lease: Lease) -> bool:
-            own = (one for one in self.holders.held(*lease.span) if one.lease in self.leases.by_number)
-            others = (one for one in own if one.id != lease.id or not one.span.covers(lease.span))
+            own = (held for held in self.holders.held(*lease.span) if held.lease in self.leases.by_number)
+            others = (other for other in own if other.id != lease.id or not other.span.covers(lease.span))
             may_last = self.was_old(peer) or self.possession.ring.at(lease.at).owner == peer
-            return any(exclude_each_other(one, lease) for one in others if may_last or one.lease < lease.lease)
+            return any(exclude_each_other(other, lease) for other in others if may_last or other.lease < lease.lease)
 
-        forgotten = (one for one in filter(is_made_by_hand, leases) if self.former.has_forgotten(one, after))
-        return [one for one in forgotten if self.ranges.of(one.at) is not None and is_hidden(one)]
+        forgotten = (lease for lease in filter(is_made_by_hand, leases) if self.former.has_forgotten(lease, after))
+        return [lease for lease in forgotten if self.ranges.of(lease.at) is not None and is_hidden(lease)]
 
     def from_replicas(self, leases: Iterable[Lease]) -> set[str]:
         """The numbers of the leases here that came from earlier replicas, and have the same ids as `leases`.
 
         These leases do not prove that a container was restarted, as their numbers can come from a clock that was ahead.
         """
-        own = (one for holder in {lease.id for lease in leases} for one in self.leases.of(holder))
-        found = ((one.lease, self.former.sought.get(self.possession.ring.at(one.at).owner)) for one in own)
+        own = (lease for holder in {lease.id for lease in leases} for lease in self.leases.of(holder))
+        found = ((lease.lease, self.former.sought.get(self.possession.ring.at(lease.at).owner)) for lease in own)
         return {number for number, sought in found if sought is not None and number <= sought.after}
 
     def is_missing(self, peer: str, lease: Lease, after: str, copied: set[str]) -> bool:
@@ -253,14 +264,14 @@ class ReplicaMerge(Part):
         spare lease, unless an old disk made the later lease.
         """
         if spare_pool(lease.id):
-            is_hidden = any(one.lease < lease.lease or self.was_old(peer) for one in self.holders.held(*lease.span))
+            is_hidden = any(other.lease < lease.lease or self.was_old(peer) for other in self.holders.held(*lease.span))
             is_still_up = any(address in lease.span for address in self.unleased.lost_leases)
             is_needed = lease.marked or ((is_hidden or is_still_up) and lease.state == ACTIVE and lease.lease > after)
             return bool(is_needed) and lease.lease not in self.leases.by_number
-        later = (one for one in self.leases.of(lease.id) if one.lease not in copied)
+        later = (other for other in self.leases.of(lease.id) if other.lease not in copied)
         return lease.lease > after and not self._is_outdated(lease, later)
 
     def _is_outdated(self, lease: Lease, later: Iterable[Lease]) -> bool:
         """Whether the lease's container has got another address instead. Outside the ranges, the routes decide."""
         is_by_routes = bool(lease.ticket) and self.ranges.of(lease.at) is None
-        return is_by_routes or any(takes_place_of(one, lease) for one in later)
+        return is_by_routes or any(takes_place_of(later_lease, lease) for later_lease in later)

@@ -1,5 +1,7 @@
-"""Stores the replicas that this host keeps for other hosts: copies of their leases (docs/design/recovery.md,
-"Replicas")."""
+"""Stores the replicas that this host keeps for other hosts: copies of their leases.
+
+See docs/design/recovery.md, "Replicas".
+"""
 
 from __future__ import annotations
 
@@ -72,7 +74,11 @@ class Replicas:
     def partial(self) -> tuple[PartialReplica, ...]:
         """The replicas that have got leases since they were last whole."""
         reached = (PartialReplica(peer, commit) for peer, commit in sorted(self._reached.items()))
-        return tuple(one for one in reached if one.peer in self.known and one.reached > self.known[one.peer].commit)
+        return tuple(
+            replica
+            for replica in reached
+            if replica.peer in self.known and replica.reached > self.known[replica.peer].commit
+        )
 
     def _store_reached(self) -> None:
         self._reached = dict(self.partial())

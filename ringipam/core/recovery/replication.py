@@ -1,5 +1,4 @@
-"""Copies this host's leases to its replica hosts, and keeps replicas for other hosts (docs/design/recovery.md,
-"Replicas").
+"""Copies this host's leases to its replica hosts, and keeps replicas for other hosts.
 
 The *owner* of the leases chooses `--copies` replica hosts. It takes each replica through these states:
 
@@ -10,6 +9,7 @@ the owner sends its changes in batches, one message at a time. A start or a cut 
 host that is silent or out of reach is replaced. Its replica is dropped once the other replica hosts have all leases.
 
 An owner must never change or drop a replica that may be newer than its own disk (safety.md S27).
+See docs/design/recovery.md, "Replicas".
 """
 
 from __future__ import annotations
@@ -237,7 +237,7 @@ class Replication(Part):
             others.sort(key=lambda peer: (peer in silent, peer not in linked, self._rank(peer)))
             self._replica_hosts += others[: self.settings.copies - len(self._replica_hosts)]
         self._replica_hosts += [
-            one for one in self._copies if one in reachable and one not in able and one not in silent
+            peer for peer in self._copies if peer in reachable and peer not in able and peer not in silent
         ]
         known = list(self._copies)
         for peer in self._replica_hosts:
@@ -246,9 +246,10 @@ class Replication(Part):
             del self._copies[peer]
         # An extra replica can be the newest, until the replica hosts have all leases of current data (safety.md S27).
         is_copied = not self.history.on_hold and all(self._copies[peer].is_stored for peer in self._replica_hosts)
-        for peer in kept[self.settings.copies :] if is_copied else ():
-            if not self._may_have_newer(peer):
-                self._ask(peer, DropReplica)
+        if is_copied:
+            for peer in kept[self.settings.copies :]:
+                if not self._may_have_newer(peer):
+                    self._ask(peer, DropReplica)
         self._save(known)
 
     def _may_have_newer(self, peer: str) -> bool:
@@ -329,13 +330,18 @@ class Replication(Part):
     def _answered(
         self, peer: str, copy: _Copy, exchange: Exchange[ReplicaStored | ReplicaDiffers], *, is_dropped: bool
     ) -> None:
-        answer, copy.asked = exchange.answers.get(peer), None
+        answer = exchange.answers.get(peer)
+        copy.asked = None
         if answer is None:
             copy.changed.update(copy.sent)
-            copy.attempts, copy.due_ms, copy.is_stored = copy.attempts + 1, 0, False
+            copy.attempts += 1
+            copy.due_ms = 0
+            copy.is_stored = False
         else:
             self._silent_until_ms.pop(peer, None)
-            copy.attempts, copy.due_ms, copy.sent = 0, self.effects.now + REFRESH_MS, {}
+            copy.attempts = 0
+            copy.due_ms = self.effects.now + REFRESH_MS
+            copy.sent = {}
         if peer not in self._replica_hosts:
             if answer is not None and is_dropped:
                 known = list(self._copies)

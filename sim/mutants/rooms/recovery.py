@@ -41,7 +41,7 @@ TESTED = (
         "S41",
         "claims-of-an-older-replica",
         "An older replica brings back a claim that was released.",
-        Edit(ClaimsAfterReboot.is_newer, "commit > one.commit", "commit"),
+        Edit(ClaimsAfterReboot.is_newer, "commit > progress.commit", "commit"),
     ),
     caught_by_tests(
         "S41",
@@ -113,13 +113,13 @@ TESTED = (
         "S27",
         "ended-lease-replaces-a-later-one",
         "After the clock was set back, a lease counts as older than one that has ended before it.",
-        Edit(ReplicaMerge.is_missing, " if one.lease not in copied", ""),
+        Edit(ReplicaMerge.is_missing, " if other.lease not in copied", ""),
     ),
     caught_by_tests(
         "S27",
         "leases-in-conflict-are-not-restored",
         "Recovery leaves out every lease whose address another host owns.",
-        Edit(ReplicaMerge.restorable, "one.writer == peer or only_grants", "True"),
+        Edit(ReplicaMerge.restorable, "claim.writer == peer or only_grants", "True"),
     ),
     caught_by_tests(
         "S27",
