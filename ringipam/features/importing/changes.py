@@ -13,6 +13,7 @@ from sortedcontainers import SortedDict
 
 from ringipam.core.ring.intervals import difference
 from ringipam.errors import RequestError
+from ringipam.features.importing.cluster import Cluster, addresses_of, pools_of
 from ringipam.features.importing.found import Choices, Entry, Found, FoundGroup, Remark, Span, Subnet, as_name
 from ringipam.features.importing.requests import Claim, KeptLease, NewMachine
 from ringipam.features.importing.subnets import Subnets
@@ -23,7 +24,6 @@ from ringipam.model.address import (
     enclosing,
     family_of,
     parse_address,
-    parse_interface,
     parse_range,
 )
 from ringipam.model.attachment import BOOT, NETNS_ID, NETWORK
@@ -57,28 +57,6 @@ COLLISION = (
 NEW_RANGE = "hosts issue addresses of a new range at once: let no container start between `range add` and the import"
 STILL_ISSUING = {"docker": "Docker"} | dict.fromkeys(("dhcpd", "kea", "dnsmasq"), "the DHCP server")
 """By format: who goes on issuing addresses after the import."""
-
-
-class Cluster(NamedTuple):
-    """The cluster before the import."""
-
-    host: str
-    hosts: set[str]
-    """The names of all members."""
-    ranges: Sequence[Cidr]
-    default_subnets: tuple[Cidr, ...]
-    plan: dict[str, Any]
-    version: str
-    leases: Sequence[Lease]
-    machines: Mapping[str, str]
-    """Name → MAC address."""
-    obstacles: Mapping[str, Any]
-    is_whole: bool
-    """Whether all hosts have answered."""
-    doubts: Mapping[str, str]
-    """The number of a lease → why it may not last, as a host does not answer, and what to do."""
-    to_confirm: set[str]
-    """The numbers of the leases that a silent host may be releasing, and whose owner can prevent that."""
 
 
 class Step(NamedTuple):
@@ -116,7 +94,9 @@ def decide(found: Found, cluster: Cluster, choices: Choices) -> Changes:
 
 class _Decision:
     def __init__(self, found: Found, cluster: Cluster, choices: Choices) -> None:
-        self._found, self._cluster, self._choices = found, cluster, choices
+        self._found = found
+        self._cluster = cluster
+        self._choices = choices
         self._changes = Changes(problems=list(found.problems), notes=list(found.notes))
         plan = pools_of(cluster.plan)
         self._pools = {pool.subnet: (name, pool) for name, pool in plan.items()}
@@ -142,7 +122,8 @@ class _Decision:
         """Addresses whose prefix length the file does not tell. They name no block (S33)."""
 
     def make(self) -> Changes:
-        changes, inside = self._changes, []
+        changes = self._changes
+        inside = []
         declared = Subnets(subnet.cidr for subnet in self._found.subnets)
         for entry in self._found.entries:
             if self._in_ranges.of(entry.address):
@@ -155,9 +136,10 @@ class _Decision:
         self._complete(inside)
         if self._found.wants_pools and self._choices.pools:
             self._add_pools(inside)
-        for span in () if self._found.format in STILL_ISSUING else self._found.spans:
-            if span.first < span.last:
-                self._check_span(span)
+        if self._found.format not in STILL_ISSUING:
+            for span in self._found.spans:
+                if span.first < span.last:
+                    self._check_span(span)
         inside += self._gateways(inside)
         # A block is leased before the addresses in it. In the order of addresses, a batch has few owners.
         for entry in sorted(inside, key=lambda entry: (entry.class_ != BLOCK, entry.address)):
@@ -177,23 +159,25 @@ class _Decision:
 
     def _range_for(self, entry: Entry, declared: Subnets) -> str:
         """Propose a range for an address: its subnet, or as much of it as no range has."""
-        at, family = entry.address, family_of(entry.address)
+        at = entry.address
+        family = family_of(at)
         usual = 24 if family == 4 else 64
-        known = (entry.prefix_len, *(one.prefix_len for one in declared.of(at)), self._choices.prefix_lens.get(family))
+        of_subnets = [subnet.prefix_len for subnet in declared.of(at)]
+        known = (entry.prefix_len, *of_subnets, self._choices.prefix_lens.get(family))
         longest = Cidr(at, 0).bits - 2
-        for length in range(next((one for one in known if one and one <= longest), usual), longest + 1):
-            if not any(one.range.intersect(enclosing(at, length).range) for one in self._cluster.ranges):
+        shortest = next((length for length in known if length and length <= longest), usual)
+        for length in range(shortest, longest + 1):
+            proposed = enclosing(at, length)
+            if not self._is_ours(proposed.range):
                 try:
-                    return (
-                        f". If it is no typo, `ringipam range add {parse_range(str(enclosing(at, length)))}` adds one"
-                    )
+                    return f". If it is no typo, `ringipam range add {parse_range(str(proposed))}` adds one"
                 except RequestError:
                     break
         return ", and no range can have it: delete the row"
 
     def _complete(self, entries: Sequence[Entry]) -> None:
         """Give each entry a prefix length: that of its lease, of the file's subnet, or of its pool. Otherwise ask."""
-        told = (enclosing(one.address, one.prefix_len) for one in entries if one.prefix_len is not None)
+        told = (enclosing(entry.address, entry.prefix_len) for entry in entries if entry.prefix_len is not None)
         beside = Subnets(subnet for subnet in told if subnet.size > 1)
         self._add_subnets_of_spans(beside)
         declared = Subnets(subnet.cidr for subnet in self._found.subnets)
@@ -212,11 +196,11 @@ class _Decision:
 
     def _add_subnets_of_spans(self, beside: Subnets) -> None:
         """The subnet of a span has both its ends, so it can be wider than the prefix length says."""
-        told = (enclosing(one.first, one.prefix_len) for one in self._found.spans if one.prefix_len)
+        told = (enclosing(span.first, span.prefix_len) for span in self._found.spans if span.prefix_len)
         declared = Subnets([*(subnet.cidr for subnet in self._found.subnets), *told])
         for span in self._found.spans:
             around = declared.of(span.first) or beside.of(span.first) or self._in_pools.of(span.first)
-            length = span.prefix_len or next((one.prefix_len for one in around), None)
+            length = span.prefix_len or next((subnet.prefix_len for subnet in around), None)
             if length is None and not self._is_ours(Range(span.first, span.last + 1)):
                 text = f"{address_text(span.first)} lies outside the cluster's ranges, and becomes no pool"
                 self._changes.notes.append(Remark(span.place, text))
@@ -228,12 +212,13 @@ class _Decision:
             )
 
     def _is_ours(self, addresses: Range) -> bool:
-        return any(one.range.intersect(addresses) for one in self._cluster.ranges)
+        return any(whole.range.intersect(addresses) for whole in self._cluster.ranges)
 
     def _check_span(self, span: Span) -> None:
         """A range in a table gets no leases, so only a pool keeps its addresses from being issued."""
-        addresses, text = Range(span.first, span.last + 1), f"{address_text(span.first)}-{address_text(span.last)}"
-        pools = [self._pools[one][1] for one in self._in_pools.of(span.first)[:1] if one.range.covers(addresses)]
+        addresses = Range(span.first, span.last + 1)
+        text = f"{address_text(span.first)}-{address_text(span.last)}"
+        pools = [self._pools[cidr][1] for cidr in self._in_pools.of(span.first)[:1] if cidr.range.covers(addresses)]
         is_kept = any(not pool.managed or not difference([addresses], pool.never_issued) for pool in pools)
         if is_kept or not self._is_ours(addresses):
             self._changes.notes.append(Remark(span.place, f"{text} gets no leases, and ringipam does not issue it"))
@@ -257,11 +242,14 @@ class _Decision:
             lease = self._leases.get(entry.address)
             if cidr not in subnets and cidr.size >= 4 and (lease is None or lease.class_ not in ISSUED):
                 subnets[cidr] = Subnet(entry.place, cidr)
-        listed, candidates = {entry.address for entry in entries}, Subnets(subnets)
-        issued = (one for one in self._cluster.leases if one.at not in listed and one.class_ in ISSUED)
+        listed = {entry.address for entry in entries}
+        candidates = Subnets(subnets)
+        issued = (lease for lease in self._cluster.leases if lease.at not in listed and lease.class_ in ISSUED)
         used = {cidr for lease in issued for cidr in candidates.of(lease.at)}
-        for cidr, subnet in sorted(subnets.items(), key=lambda item: (item[0].size, item[0].start)):
-            if around := [self._pools[one] for one in self._in_pools.of(cidr.start) if one.range.covers(cidr.range)]:
+        for cidr in sorted(subnets, key=lambda cidr: (cidr.size, cidr.start)):
+            subnet = subnets[cidr]
+            outer_cidrs = [outer for outer in self._in_pools.of(cidr.start) if outer.range.covers(cidr.range)]
+            if around := [self._pools[outer] for outer in outer_cidrs]:
                 name, pool = around[0]
                 if cidr in declared and pool.subnet != cidr and difference([cidr.issuable], pool.never_issued):
                     text = f"{cidr} becomes no pool, and the pool {name} issues it: if it is in use, exclude it there"
@@ -276,11 +264,11 @@ class _Decision:
         """Join what several rows say about one subnet."""
         subnets: dict[Cidr, Subnet] = {}
         gateways: dict[Cidr, set[str]] = {}
-        for one in self._found.subnets:
-            first = subnets.get(one.cidr, one)
-            subnets[one.cidr] = first._replace(description=first.description or one.description)
-            if one.gateway:
-                gateways.setdefault(one.cidr, set()).add(one.gateway)
+        for subnet in self._found.subnets:
+            first = subnets.get(subnet.cidr, subnet)
+            subnets[subnet.cidr] = first._replace(description=first.description or subnet.description)
+            if subnet.gateway:
+                gateways.setdefault(subnet.cidr, set()).add(subnet.gateway)
         for cidr, named in gateways.items():
             if len(named) == 1 and parse_address(min(named)) in cidr.issuable:
                 subnets[cidr] = subnets[cidr]._replace(gateway=min(named))
@@ -296,8 +284,8 @@ class _Decision:
         if cidr.size < 4:
             return "it is too small"
         # A range that was added for these addresses is a default subnet too. Containers can do without it.
-        defaults = [one for one in self._cluster.default_subnets if not self._is_unmanaged(one)]
-        if cidr in used or (defaults and all(cidr.range.covers(one.range) for one in defaults)):
+        defaults = [default for default in self._cluster.default_subnets if not self._is_unmanaged(default)]
+        if cidr in used or (defaults and all(cidr.range.covers(default.range) for default in defaults)):
             return "containers get addresses from it"
         if len(self._pools) >= POOLS_MAX:
             return f"the plan can have only {POOLS_MAX} pools"
@@ -322,12 +310,14 @@ class _Decision:
 
     def _gateways(self, entries: Sequence[Entry]) -> list[Entry]:
         """Return a claim for each gateway that neither the plan nor the file keeps from being issued."""
-        found, claims = self._found, []
+        found = self._found
+        claims = []
         kept = {parse_address(pool.gateway) for _, pool in self._pools.values() if pool.gateway}
         kept |= {entry.address for entry in entries} | self._virtual.keys()
-        named = [*((one.place, parse_address(one.gateway)) for one in found.subnets if one.gateway), *found.routers]
-        told = (enclosing(one.address, one.prefix_len) for one in entries if one.prefix_len and named)
-        subnets = Subnets([*(one.cidr for one in found.subnets), *told, *self._pools])
+        named = [(subnet.place, parse_address(subnet.gateway)) for subnet in found.subnets if subnet.gateway]
+        named += found.routers
+        told = (enclosing(entry.address, entry.prefix_len) for entry in entries if entry.prefix_len and named)
+        subnets = Subnets([*(subnet.cidr for subnet in found.subnets), *told, *self._pools])
         for place, at in named:
             if at in kept or not self._in_ranges.of(at):
                 continue
@@ -338,7 +328,8 @@ class _Decision:
             if lease is not None and lease.class_ == STATIC and not lease.via:  # claimed by hand, under any name
                 claims.append(Entry(place, at, lease.prefix_len, id=lease.id))
             else:
-                length = next((one.prefix_len for one in subnets.of(at)), 32 if family_of(at) == 4 else 128)
+                alone = 32 if family_of(at) == 4 else 128
+                length = next((subnet.prefix_len for subnet in subnets.of(at)), alone)
                 claims.append(Entry(place, at, length, _router_id(address_text(at))))
         return claims
 
@@ -375,7 +366,8 @@ class _Decision:
         if machine:
             self._machine_of_mac[entry.mac] = machine
             if machine not in self._macs and holder == machine_id(machine):
-                self._macs[machine], self._names[machine.lower()] = entry.mac, machine
+                self._macs[machine] = entry.mac
+                self._names[machine.lower()] = machine
                 self._changes.machines.append(NewMachine(machine, entry.mac, description))
         kind = lasting_class(holder) or ("device" if self._is_device(entry) else entry.class_)
         self._changes.steps.append(Step(entry.place, kind, claim))
@@ -383,7 +375,7 @@ class _Decision:
     def _is_device(self, entry: Entry) -> bool:
         may_last = entry.class_ == STATIC and not entry.is_local and self._cluster.obstacles["keeps_copies"]
         may_last = may_last and entry.id != EXPOSED  # each host has its own
-        return may_last and any(not self._pools[one][1].managed for one in self._in_pools.of(entry.address)[:1])
+        return may_last and any(not self._pools[cidr][1].managed for cidr in self._in_pools.of(entry.address)[:1])
 
     def _check_repeated(self, first: Entry, entry: Entry) -> None:
         shown, holder = address_text(entry.address), (entry.id, entry.name, entry.mac)
@@ -400,7 +392,8 @@ class _Decision:
         if entry.mac:
             return self._interface(entry)
         if entry.id:
-            return check_id(entry.id) if entry.id.startswith(GATEWAY) else check_new_holder(entry.id), ""
+            check = check_id if entry.id.startswith(GATEWAY) else check_new_holder
+            return check(entry.id), ""
         name = _id_of(entry.name)
         if name in ("", ANONYMOUS) or re.fullmatch(r"[0-9.]+\.[0-9]+", name):
             name = _unnamed_id(shown)
@@ -426,13 +419,15 @@ class _Decision:
         if first != entry.mac and not (entry.id or owner):
             text = f"{entry.mac} becomes a further interface of the machine {name}: if it is another machine, rename it"
             self._changes.notes.append(Remark(entry.place, text))
-        return entry.id or machine_id(name, None if first == entry.mac else entry.mac), name
+        further_mac = None if first == entry.mac else entry.mac
+        return entry.id or machine_id(name, further_mac), name
 
     def _valid_name(self, entry: Entry) -> str:
         """Return the name of an entry's machine, or "". Different names must not become one machine."""
         name = as_name(entry.name)
-        if not entry.name.isascii() and not all(as_name(one) for one in entry.name if one.isalpha()):
-            name, entry.description = "", entry.description or entry.name  # the rest would not tell the machine
+        if not entry.name.isascii() and not all(as_name(letter) for letter in entry.name if letter.isalpha()):
+            name = ""  # the rest would not tell the machine
+            entry.description = entry.description or entry.name
         if name != entry.name:
             instead = f"it becomes {name}" if name else "its MAC address names it"
             self._changes.notes.append(Remark(entry.place, f"a machine cannot be named {entry.name[:80]!r}: {instead}"))
@@ -448,9 +443,10 @@ class _Decision:
                 self._changes.notes.append(Remark(entry.place, f"the lease keeps its id {lease.id}"))
         elif lease.id != holder or is_elsewhere:
             self._collides |= is_elsewhere and entry.is_local and lease.class_ == CONTAINER
-            is_router = lease.id == _router_id(str(lease.address))
-            advice = f": if that is the router, run `ringipam release {lease.id} {lease.address}` first" * is_router
-            raise RequestError(f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}{advice}")
+            text = f"{lease.address} of {holder} is in use by {lease.id} on {lease.host}"
+            if lease.id == _router_id(str(lease.address)):
+                text += f": if that is the router, run `ringipam release {lease.id} {lease.address}` first"
+            raise RequestError(text)
         if entry.mac and lease.hardware not in ("", entry.mac):
             raise RequestError(f"{lease.address} of {holder} is in use by {lease.hardware}, and not by {entry.mac}")
         if doubt := self._cluster.doubts.get(lease.lease):
@@ -528,15 +524,16 @@ class _Decision:
         self._changes.groups[group.name] = group.settings
 
     def _sum_up(self) -> None:
-        kinds, notes = Counter(step.kind for step in self._changes.steps), self._changes.notes
+        kinds = Counter(step.kind for step in self._changes.steps)
+        notes = self._changes.notes
         if self._collides:
             notes.append(Remark("", COLLISION))
-        if other := STILL_ISSUING.get(self._found.format):
-            for cidr in dict.fromkeys(one.cidr for one in self._found.subnets):
+        if issuer := STILL_ISSUING.get(self._found.format):
+            for cidr in dict.fromkeys(subnet.cidr for subnet in self._found.subnets):
                 if self._is_ours(cidr.range) and not self._is_unmanaged(cidr):
-                    text = f"ringipam issues addresses of {cidr}, and does not learn which ones {other} issues"
-                    notes.append(Remark("", f"{text}: stop {other}, or exclude its addresses in a pool"))
-        are_moved = any(one.claimed_on for one in self._found.entries)  # a list does not say which were devices
+                    text = f"ringipam issues addresses of {cidr}, and does not learn which ones {issuer} issues"
+                    notes.append(Remark("", f"{text}: stop {issuer}, or exclude its addresses in a pool"))
+        are_moved = any(entry.claimed_on for entry in self._found.entries)  # a list does not say which were devices
         if kinds[STATIC] and (self._found.wants_pools or are_moved):
             text = f"static addresses end when {self._cluster.host} is removed"
             notes.append(Remark("", f"{text}. In a pool with `managed = false` they outlive it"))
@@ -560,11 +557,12 @@ def _is_same_holder(entry: Entry, lease: Lease) -> bool:
     """Whether a row has got a name since it was imported, or names a machine without its MAC address."""
     if entry.id or entry.mac:
         return False
+    if lease.id in (_unnamed_id(str(lease.address)), _router_id(str(lease.address))):
+        return True
     machine = _machine_name(lease.id)
-    is_machine = machine.startswith("mac-") if not entry.name else machine.lower() == as_name(entry.name).lower()
-    return lease.id in (_unnamed_id(str(lease.address)), _router_id(str(lease.address))) or (
-        bool(machine) and is_machine
-    )
+    if not entry.name:
+        return machine.startswith("mac-")
+    return bool(machine) and machine.lower() == as_name(entry.name).lower()
 
 
 def _was_restarted(entry: Entry, lease: Lease) -> bool:
@@ -572,25 +570,6 @@ def _was_restarted(entry: Entry, lease: Lease) -> bool:
     now, then = entry.labels, lease.labels
     is_cni = entry.is_local and NETWORK in now and NETWORK in then
     return is_cni and any(key in now and key in then and now[key] != then[key] for key in (BOOT, NETNS_ID))
-
-
-def pools_of(plan: Mapping[str, Any]) -> dict[str, Pool]:
-    """Return the pools with the settings that matter here. A newer daemon may know more of them."""
-    return {
-        name: Pool(
-            pool["cidr"],
-            exclude=tuple(pool.get("exclude", ())),
-            gateway=pool.get("gateway", ""),
-            managed=pool.get("managed", True),
-            unique_by=pool.get("unique_by", "ring"),
-            exclude_ends=pool.get("exclude_ends", 0),
-        )
-        for name, pool in plan.get("pool", {}).items()
-    }
-
-
-def addresses_of(group: Mapping[str, Any]) -> list[int]:
-    return [parse_interface(text.partition("@")[0])[0] for text in group["addresses"]]
 
 
 def _machine_name(holder: str) -> str:

@@ -119,7 +119,8 @@ def _choices(options: Namespace) -> Choices:
     def ask(question: str, option: str, answers: Sequence[str]) -> str:
         is_number = answers[-1].isdecimal()
         possible = f"{answers[0]} to {answers[-1]}" if is_number else ", ".join(answers)
-        for _ in range(TRIES if sys.stdin.isatty() and not options.yes else 0):
+        tries = TRIES if sys.stdin.isatty() and not options.yes else 0
+        for _ in range(tries):
             print(f"{question}? [{possible}] ", end="", file=sys.stderr, flush=True)
             typed = sys.stdin.readline().strip().lstrip("/").casefold()
             for answer in answers:
@@ -129,10 +130,12 @@ def _choices(options: Namespace) -> Choices:
         raise RequestError(f"{question}? Say it with {option} ({possible})")
 
     lens = {4 if length <= 32 else 6: length for length in options.prefix_len}
-    columns = {role: [text for its, text in options.column if its == role] for role, _ in options.column}
-    pools, includes = not options.no_pools, options.includes
+    columns = {role: [text for given_role, text in options.column if given_role == role] for role, _ in options.column}
+    pools = not options.no_pools
     command = shlex.join(_command(options)) if Path(options.file).is_file() else ""
-    return Choices(ask, columns, lens, options.unnamed, options.network, options.prefer, pools, includes, command)
+    return Choices(
+        ask, columns, lens, options.unnamed, options.network, options.prefer, pools, options.includes, command
+    )
 
 
 def _command(options: Namespace) -> Iterator[str]:
@@ -140,7 +143,8 @@ def _command(options: Namespace) -> Iterator[str]:
     yield from ("ringipam", "import", options.file)
     given = vars(options) | {"column": list(map("=".join, options.column))}
     for name in REPEATED:
-        for value in filter(None, given[name] if isinstance(given[name], list) else [given[name]]):
+        values = given[name] if isinstance(given[name], list) else [given[name]]
+        for value in filter(None, values):
             yield f"--{name.replace('_', '-')}"
             if value is not True:
                 yield str(value)
@@ -153,7 +157,8 @@ def _import(options: Namespace) -> None:
 
     choices = _choices(options)
     progress.waits_for(f"{options.file} to be read")
-    found, daemon = read(options.file, options.format, choices), client(options)
+    found = read(options.file, options.format, choices)
+    daemon = client(options)
     if any(entry.is_local for entry in found.entries):
         _check_local(options)
     if not options.dry_run:
@@ -165,8 +170,10 @@ def _import(options: Namespace) -> None:
         refusal = f"correct what cannot be taken over ({len(changes.problems):,}), or leave it out with --partial"
     is_due = bool(changes) and not refusal and not options.dry_run
     if not options.json or (is_due and not options.yes):
-        for line in _lines(found, changes, None if options.dry_run else SHOWN_MAX):
-            print(line, file=sys.stderr if options.json else sys.stdout)
+        most = None if options.dry_run else SHOWN_MAX
+        stream = sys.stderr if options.json else sys.stdout
+        for line in _lines(found, changes, most):
+            print(line, file=stream)
         sys.stdout.flush()
     if is_due:
         confirm(options, "import this")
@@ -223,7 +230,7 @@ def _as_json(found: Found, changes: Changes) -> dict[str, object]:
         "format": found.format,
         "pools": changes.pools,
         "groups": changes.groups,
-        "machines": [{"machine": one.machine, "mac": one.mac} for one in changes.machines],
+        "machines": [{"machine": new.machine, "mac": new.mac} for new in changes.machines],
         "addresses": [
             {"place": place, "becomes": kind, "id": claim.id, "address": claim.address, "labels": claim.labels}
             for place, kind, claim in changes.steps

@@ -128,11 +128,12 @@ class Found:
 
     def skipped_notes(self) -> Iterator[Remark]:
         for (name, why), lines in self.skipped.items():
-            runs = groupby(enumerate(sorted(lines)), lambda pair: pair[1] - pair[0])
-            named = [[line for _, line in run] for _, run in islice(runs, RUNS_MAX)]
-            text = ", ".join(f"{run[0]}-{run[-1]}" if run[1:] else str(run[0]) for run in named)
-            more = len(lines) - sum(map(len, named))
-            yield Remark("", f"{name}: {why}: line{'s' * (len(lines) > 1)} {text}{f' and {more:,} more' * bool(more)}")
+            runs = list(islice(_runs(sorted(lines)), RUNS_MAX))
+            text = ", ".join(f"{run[0]}-{run[-1]}" if run[1:] else str(run[0]) for run in runs)
+            if more := len(lines) - sum(map(len, runs)):
+                text += f" and {more:,} more"
+            noun = "lines" if len(lines) > 1 else "line"
+            yield Remark("", f"{name}: {why}: {noun} {text}")
 
     def attempt(self, place: str, read: Callable[..., None], *arguments: Any) -> None:
         """Read one row or statement. Its RequestError becomes a problem."""
@@ -142,6 +143,12 @@ class Found:
             raise
         except RequestError as error:
             self.problem(place, error.message)
+
+
+def _runs(numbers: Sequence[int]) -> Iterator[list[int]]:
+    """Yield the runs of consecutive numbers: [1, 2, 5] has [1, 2] and [5]."""
+    for _, run in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
+        yield [number for _, number in run]
 
 
 class TooLargeError(RequestError):

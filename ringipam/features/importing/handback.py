@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from ringipam.api.host import NAMED_GATEWAY
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.errors import NotReadyError, RequestError
-from ringipam.features.importing.changes import addresses_of, pools_of
+from ringipam.features.importing.cluster import addresses_of, pools_of
 from ringipam.features.importing.formats.hostlocal import NETWORK_NAME
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
@@ -31,8 +31,8 @@ def addresses(
 ) -> dict[str, dict[int, Lease | None]]:
     """Return network → address → the lease of its container on this host, or None if somebody else has it.
 
-    `named` adds to the subnets that the leases of a network tell, and replaces those that it overlaps. Raises
-    RingIpamError if leases may be missing.
+    `named` adds to the subnets that the leases of a network tell, and replaces those that it overlaps.
+    Raises RingIpamError if leases may be missing.
     """
     obstacles = daemon.import_obstacles()
     if obstacles["recovering"]:
@@ -40,11 +40,14 @@ def addresses(
             "nothing was written: this host may have had leases that it does not know now."
             " Try again when it has heard from the other hosts; see `ringipam status`"
         )
-    status, plan = daemon.status(), daemon.plan()["plan"]
+    status = daemon.status()
+    plan = daemon.plan()["plan"]
     host = status["peer"]["name"]
-    own, leases = with_helpers(daemon.leases()), _of_cluster(daemon, warn)
+    own = with_helpers(daemon.leases())
+    leases = _of_cluster(daemon, warn)
     subnets: dict[str, set[Cidr]] = {}
-    for lease in _of_containers([*own, *(one for one in leases if one.host == host)]):  # also those of a former peer
+    listed_here = [lease for lease in leases if lease.host == host]  # also those of a former peer
+    for lease in _of_containers([*own, *listed_here]):
         subnets.setdefault(lease.labels[NETWORK], set()).add(lease.block)
     pools = list(pools_of(plan).values())
     unleased = [*map(parse_address, (*obstacles["own"], *obstacles.get("offered", ())))]
@@ -55,23 +58,26 @@ def addresses(
     networks: dict[str, dict[int, Lease | None]] = {name: {} for name in spans}
     for name, cidrs in spans.items():
         for cidr in cidrs:
-            around = [one for one in subnets.get(name, ()) if one.range.covers(cidr.range)]
-            subnet = max(around, key=lambda one: one.size, default=cidr)  # the operator may name only a part
+            around = [known for known in subnets.get(name, ()) if known.range.covers(cidr.range)]
+            subnet = max(around, key=lambda known: known.size, default=cidr)  # the operator may name only a part
             taken = [*_taken(subnet, leases, pools, host), *(Range(at, at + 1) for at in unleased)]
-            for block in () if around else (one for one in leases if _is_block_of(subnet, one, host)):
-                warn(f"{cidr} lies in the block of {block.id}: name another subnet, unless that block is for {name}")
-            networks[name] |= dict.fromkeys(_each(name, cidr, taken))
+            if not around:
+                for block in (lease for lease in leases if _is_block_of(subnet, lease, host)):
+                    advice = f"name another subnet, unless that block is for {name}"
+                    warn(f"{cidr} lies in the block of {block.id}: {advice}")
+            networks[name] |= dict.fromkeys(_addresses_in(name, cidr, taken))
     for lease in _of_containers(own):
         networks[lease.labels[NETWORK]][lease.at] = lease
     _warn_of_gateways(networks, spans | subnets, own, pools, warn)
     withheld = [Range(parse_address(first), parse_address(last) + 1) for first, last in obstacles["withheld"]]
     for name, cidrs in spans.items():  # not before the gateways are checked, as those are among them
-        networks[name] = {at: None for cidr in cidrs for at in _each(name, cidr, withheld)} | networks[name]
-    by_routes = {one.block for one in own if one.ticket} | {one.subnet for one in pools if one.unique_by == "routes"}
-    managed = [parse_cidr(one["range"]) for one in status["ranges"]]
+        networks[name] = {at: None for cidr in cidrs for at in _addresses_in(name, cidr, withheld)} | networks[name]
+    by_routes = {lease.block for lease in own if lease.ticket}
+    by_routes |= {pool.subnet for pool in pools if pool.unique_by == "routes"}
+    managed = [parse_cidr(whole["range"]) for whole in status["ranges"]]
     by_routes |= {cidr for _, cidr in named if not _overlaps(cidr.range, managed)}  # they can only be by routes
     _reserve_routed(networks, spans, by_routes, warn)
-    _warn_of_sharing(spans, [one for one in leases if one.host != host], warn)
+    _warn_of_sharing(spans, [lease for lease in leases if lease.host != host], warn)
     _warn_of_other_subnets(spans, subnets, leases, warn)
     return networks
 
@@ -83,9 +89,11 @@ def _reserve_routed(
     warn: Callable[[str], None],
 ) -> None:
     for name, cidrs in spans.items():
-        for cidr in (one for one in cidrs if _overlaps(one.range, by_routes)):
-            routed = [part for one in by_routes if one.range.intersect(cidr.range) for part in _routed_within(one)]
-            networks[name] = dict.fromkeys(_each(name, cidr, routed)) | networks[name]
+        for cidr in (cidr for cidr in cidrs if _overlaps(cidr.range, by_routes)):
+            routed = [
+                part for subnet in by_routes if subnet.range.intersect(cidr.range) for part in _routed_within(subnet)
+            ]
+            networks[name] = dict.fromkeys(_addresses_in(name, cidr, routed)) | networks[name]
             warn(
                 f"{name} shares {cidr} by routes, which host-local does not read, and which end with the leases here:"
                 " give it a rangeStart and rangeEnd that no other host uses, and that leave out any excludeEnds"
@@ -96,17 +104,17 @@ def _routed_within(subnet: Cidr) -> list[Range]:
     """The parts of a subnet that lie behind other hosts, which need not be members."""
     try:
         with Netlink() as netlink:
-            found = [one.destination for one in routes(netlink, 0) if one.gateway is not None]
+            destinations = [route.destination for route in routes(netlink, 0) if route.gateway is not None]
     except OSError as error:
         raise RequestError(f"nothing was written: the routes cannot be read: {error.strerror}") from None
-    return [one.range for one in found if one.size < subnet.size and subnet.range.covers(one.range)]
+    return [cidr.range for cidr in destinations if cidr.size < subnet.size and subnet.range.covers(cidr.range)]
 
 
 def _with_named(subnets: Mapping[str, set[Cidr]], named: Sequence[tuple[str, Cidr]]) -> dict[str, set[Cidr]]:
     spans = dict(subnets)
     for name in dict(named):
-        cidrs = {cidr for other, cidr in named if other == name}
-        spans[name] = cidrs | {one for one in subnets.get(name, ()) if not _overlaps(one.range, cidrs)}
+        cidrs = {cidr for network, cidr in named if network == name}
+        spans[name] = cidrs | {subnet for subnet in subnets.get(name, ()) if not _overlaps(subnet.range, cidrs)}
     return spans
 
 
@@ -123,8 +131,8 @@ def _warn_of_gateways(
 ) -> None:
     for name, cidrs in subnets.items():
         for cidr in cidrs:
-            of_cni = (one for one in own if one.via in ("cni", NAMED_GATEWAY))
-            gateways = [str(one.address) for one in of_cni if one.id == gateway_id(cidr)]
+            of_cni = (lease for lease in own if lease.via in ("cni", NAMED_GATEWAY))
+            gateways = [str(lease.address) for lease in of_cni if lease.id == gateway_id(cidr)]
             gateways += [pool.gateway for pool in pools if pool.gateway and pool.subnet == cidr]
             first = address_text(cidr.start + 1)
             default = f"unless the configuration of {name} names a gateway, host-local takes {first}"
@@ -139,7 +147,7 @@ def _warn_of_other_subnets(
 ) -> None:
     """A network can have further subnets, in which this host has no container just now."""
     seen = set[Cidr]().union(*spans.values(), *known.values())
-    if seen and (others := sorted({one.block for one in leases if not _overlaps(one.span, seen)}, key=str)):
+    if seen and (others := sorted({lease.block for lease in leases if not _overlaps(lease.span, seen)}, key=str)):
         more = f" and {len(others) - NAMED_MAX} more" if len(others) > NAMED_MAX else ""
         warn(
             f"nothing was reserved for the leases in {', '.join(map(str, others[:NAMED_MAX]))}{more}. If host-local"
@@ -150,7 +158,7 @@ def _warn_of_other_subnets(
 def _warn_of_sharing(spans: Mapping[str, set[Cidr]], elsewhere: Iterable[Lease], warn: Callable[[str], None]) -> None:
     """host-local knows only the files of one network on one host."""
     users = {(f"the network {name}", cidr) for name, cidrs in spans.items() for cidr in cidrs}
-    users |= {(f"the host {one.host}", one.block) for one in elsewhere if one.class_ == CONTAINER}
+    users |= {(f"the host {lease.host}", lease.block) for lease in elsewhere if lease.class_ == CONTAINER}
     for name, cidrs in spans.items():
         for cidr in cidrs:
             sharing = {user for user, other in users if other.range.intersect(cidr.range)} - {f"the network {name}"}
@@ -179,7 +187,7 @@ def _of_cluster(daemon: Client, warn: Callable[[str], None]) -> Sequence[Lease]:
 
 
 def _of_containers(leases: Iterable[Lease]) -> Iterator[Lease]:
-    return (one for one in leases if one.via == "cni" and NETWORK_NAME.fullmatch(one.labels.get(NETWORK, "")))
+    return (lease for lease in leases if lease.via == "cni" and NETWORK_NAME.fullmatch(lease.labels.get(NETWORK, "")))
 
 
 def _taken(subnet: Cidr, leases: Iterable[Lease], pools: Iterable[Pool], host: str) -> Iterator[Range]:
@@ -188,7 +196,10 @@ def _taken(subnet: Cidr, leases: Iterable[Lease], pools: Iterable[Pool], host: s
         if not _is_block_of(subnet, lease, host):
             yield lease.span
     for pool in pools:
-        yield from pool.excluded if pool.subnet.range.covers(subnet.range) else [pool.subnet.range]
+        if pool.subnet.range.covers(subnet.range):
+            yield from pool.excluded
+        else:
+            yield pool.subnet.range
 
 
 def _is_block_of(subnet: Cidr, lease: Lease, host: str) -> bool:
@@ -196,14 +207,14 @@ def _is_block_of(subnet: Cidr, lease: Lease, host: str) -> bool:
     return lease.class_ == BLOCK and not spare_pool(lease.id) and lease.host == host and lease.span.covers(subnet.range)
 
 
-def _each(name: str, subnet: Cidr, spans: Iterable[Range]) -> set[int]:
-    found: set[int] = set()
+def _addresses_in(name: str, subnet: Cidr, spans: Iterable[Range]) -> set[int]:
+    taken: set[int] = set()
     for span in spans:
         if inside := span.intersect(subnet.range):
-            found.update(range(inside.start, min(inside.end, inside.start + RESERVED_MAX + 1)))
-        if len(found) > RESERVED_MAX:
+            taken.update(range(inside.start, min(inside.end, inside.start + RESERVED_MAX + 1)))
+        if len(taken) > RESERVED_MAX:
             raise RequestError(
                 f"nothing was written: more than {RESERVED_MAX:,} addresses of {subnet} are taken. Limit host-local"
                 f" to a part of it with rangeStart and rangeEnd, and name that part with --network {name}=CIDR"
             )
-    return found
+    return taken

@@ -20,9 +20,11 @@ from ringipam.model.lease import BLOCK, GATEWAY, VIA, check_former_holder, check
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
 BATCH_MAX = 1_000
-AT_ONCE, AT_ONCE_WITH_OTHERS = 100, 25
-"""Requests that share a commit. With many, another host that is busy takes longer to confirm lasting leases than their
-owner waits until it asks again, and the repetitions slow it down further."""
+AT_ONCE = 100
+"""Requests that share a commit."""
+AT_ONCE_WITH_OTHERS = 25
+"""With many requests, another host that is busy takes longer to confirm lasting leases than their owner waits until it
+asks again, and the repetitions slow it down further."""
 GATHERED_BITS = 8
 """Addresses that differ only in so many of their last bits are fetched from their owner together."""
 
@@ -53,12 +55,12 @@ class KeptLease(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
 
 def _batch(kind: Any, items: object) -> list[Any]:
     try:
-        found: list[Any] = convert(items, list[kind])
+        batch: list[Any] = convert(items, list[kind])
     except ValidationError as error:
         raise RequestError(str(error)) from None
-    if len(found) > BATCH_MAX:
-        raise RequestError(f"a list has at most {BATCH_MAX} items, not {len(found)}")
-    return found
+    if len(batch) > BATCH_MAX:
+        raise RequestError(f"a list has at most {BATCH_MAX} items, not {len(batch)}")
+    return batch
 
 
 def _listed(kind: Any, about: str) -> Outer:
@@ -78,14 +80,14 @@ class ImportBatch(Request[None], frozen=True):
 
     async def send(self, ask: Ask) -> None:
         machines = [
-            _of_machines("add_machine", machine=one.machine, mac=one.mac, description=one.description or None)
-            for one in self.machines
+            _of_machines("add_machine", machine=new.machine, mac=new.mac, description=new.description or None)
+            for new in self.machines
         ]
-        claims = [_request_for(one, self.timeout_ms) for one in self.claims]
+        claims = [_request_for(claim, self.timeout_ms) for claim in self.claims]
         known = await ask(ShowObstacles())
         assert isinstance(known, ObstaclesReport)
         await _ask_all(ask, machines, AT_ONCE)
-        if spans := _spans(one.address for one in claims if isinstance(one, ClaimAddress)):
+        if spans := _spans(claim.address for claim in claims if isinstance(claim, ClaimAddress)):
             await ask(Gather(spans))
         await _ask_all(ask, claims, AT_ONCE_WITH_OTHERS if known.has_others else AT_ONCE)
 
@@ -101,7 +103,7 @@ class KeepBatch(Request[None], frozen=True):
     timeout_ms: Timeout
 
     async def send(self, ask: Ask) -> None:
-        await _ask_all(ask, [Keep(parse_address(one.address), one.lease, self.timeout_ms) for one in self.leases])
+        await _ask_all(ask, [Keep(parse_address(kept.address), kept.lease, self.timeout_ms) for kept in self.leases])
 
 
 @served("POST /v1/import/undo", "undo_batch", "admin")
@@ -116,7 +118,7 @@ class UndoBatch(Request[None], frozen=True):
             with suppress(NotFoundError):
                 await ask(verb)
 
-        releases = [Release(check_former_holder(one.id), lease=one.lease) for one in self.leases]
+        releases = [Release(check_former_holder(made.id), lease=made.lease) for made in self.leases]
         removals = [_of_machines("remove_machine", machine=name) for name in self.machines]
         await _ask_all(unless_gone, releases)
         await _ask_all(unless_gone, removals)
@@ -132,7 +134,8 @@ def _of_machines(method: str, **arguments: object) -> Verb:
 
 def _request_for(claim: Claim, timeout_ms: int) -> ClaimAddress | AllocateBlock:
     holder = check_id(claim.id) if claim.id.startswith(GATEWAY) else check_new_holder(claim.id)
-    (address, prefix_len), labels = parse_interface(claim.address), own_labels(claim.labels)
+    address, prefix_len = parse_interface(claim.address)
+    labels = own_labels(claim.labels)
     if claim.class_ == BLOCK:
         return AllocateBlock(holder, prefix_len, enclosing(address, prefix_len), timeout_ms, labels)
     if BOOT in labels or NETNS in labels:
@@ -178,11 +181,12 @@ async def _ask_all(ask: Ask, verbs: Sequence[Verb], at_once: int = AT_ONCE_WITH_
     errors: list[RingIpamError] = []
 
     async def work() -> None:
-        while not errors and (next_one := next(left, None)):
+        while not errors and (numbered := next(left, None)):
+            index, verb = numbered
             try:
-                await ask(next_one[1])
+                await ask(verb)
             except RingIpamError as error:
-                errors.append(error_from_code(error.code, error.message, {**error.details, "index": next_one[0]}))
+                errors.append(error_from_code(error.code, error.message, {**error.details, "index": index}))
 
     async with trio.open_nursery() as nursery:
         for _ in verbs[:at_once]:

@@ -45,18 +45,17 @@ class Ground(Part):
         own = {address_text(at): user for at in self.unleased.needed if (user := self.holders.own_of_another(at))}
         refusals = {name: self.pools.refusal_of_host(pool.subnet.start) for name, pool in self.pools.all.items()}
         pools = {name: refusal for name, refusal in refusals.items() if refusal}
-        copies, others = self.settings.copies > 0, bool(self.members.others())
+        copies = self.settings.copies > 0
+        others = bool(self.members.others())
         # A host that has met nobody, although others own addresses, cannot tell whether it had leases before.
         needs_ring = bool(self.possession.cluster or self.settings.ranges or self.settings.dial)
         recovering = self.holders.is_recovering() or (needs_ring and not (others or self.possession.complete()))
         held = self.register.held_within() if verb.devices_of else ()
-        devices = [str(one.address) for one in held if is_device(one) and one.host == verb.devices_of]
+        devices = [str(lease.address) for lease in held if is_device(lease) and lease.host == verb.devices_of]
         obstacle = self._lasting.obstacle()
         now = int(self.effects.date().timestamp())
-        withheld, offered = (
-            self._withheld(),
-            [str(one.lease.address) for one in self.holders.still_offered(ALL_ADDRESSES)],
-        )
+        withheld = self._withheld()
+        offered = [str(offer.lease.address) for offer in self.holders.still_offered(ALL_ADDRESSES)]
         report = ObstaclesReport(own, pools, obstacle, copies, others, recovering, devices, withheld, now, offered)
         self.effects.reply(request, report)
 
@@ -80,9 +79,10 @@ class Ground(Part):
 
     def _gather(self, request: int, verb: Gather) -> None:
         is_able = self.possession.complete() and not self.history.on_hold
+        spans = verb.spans if is_able else ()
         waiters = [
             self._searches.add_waiter(Range(start, end), end - start, exact=True)
-            for span in (verb.spans if is_able else ())
+            for span in spans
             for start, end, claim in self.possession.ring.segments(*span)
             if claim.owner not in ("", self.me) and end - start > 1
         ]

@@ -24,9 +24,10 @@ from tqdm import tqdm
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.settings import name_of
 from ringipam.errors import DaemonUnreachableError, RequestError, RingIpamError
-from ringipam.features.importing.changes import Changes, Cluster, Step, with_entries
+from ringipam.features.importing.changes import Changes, Step, with_entries
+from ringipam.features.importing.cluster import Cluster
 from ringipam.features.importing.found import Remark
-from ringipam.features.importing.requests import MadeLease
+from ringipam.features.importing.requests import MadeLease, NewMachine
 from ringipam.features.importing.subnets import Subnets
 from ringipam.model.address import enclosing, parse_address, parse_cidr, parse_interface
 from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease, is_nameless, with_helpers
@@ -50,7 +51,9 @@ REMAINS = "a part of the import may remain: repeat the command to complete it, o
 
 def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     """Return the state of the cluster. What is missing in it is added to `notes`."""
-    status, plan, listed = daemon.status(), daemon.plan(), daemon.perform(Leases, cluster=True)
+    status = daemon.status()
+    plan = daemon.plan()
+    listed = daemon.perform(Leases, cluster=True)
     for host in (*listed.unreachable, *(copied.host for copied in listed.copied)):
         fails = f"{host} cannot be reached: the import fails if it has to lease an address of that host"
         notes.append(Remark("", f"{fails}. Until it is back, it can issue its addresses in new pools, also a gateway"))
@@ -59,65 +62,73 @@ def look_at(daemon: Client, notes: list[Remark]) -> Cluster:
     is_cut_off = silent > 0 and silent >= sum(cast("dict[str, int]", status["peers"]).values())
     owners = _silent_owners(daemon, listed)
     doubts = _maybe_released(listed, owners, silent) | _only_copied(daemon, listed)
-    for lease in daemon.leases() if doubts else ():  # also those that this host has restored from its former peer
-        doubts.pop(lease.lease, None)
+    if doubts:
+        for lease in daemon.leases():  # also those that this host has restored from its former peer
+            doubts.pop(lease.lease, None)
     peers = daemon.peers()["peers"]
+    here = status["peer"]["name"]
+    obstacles = daemon.import_obstacles()
+    if is_cut_off:
+        doubts = _lasting_of(daemon, here, listed) | doubts
+    to_confirm: set[str] = set()
+    if silent and not is_cut_off:
+        to_confirm = {lease.lease for lease in listed.leases} - owners.keys()
     return Cluster(
-        status["peer"]["name"],
-        {status["peer"]["name"], *(one["name"] for one in peers if one["state"] not in GONE)},
-        [parse_cidr(one["range"]) for one in status["ranges"]],
-        tuple(map(parse_cidr, status["subnet"].split())),
-        plan["plan"],
-        plan["version"],
-        listed.leases,
-        {one["machine"]: one["mac"] for one in machines},
-        daemon.import_obstacles(),
-        not silent,
-        (_lasting_of(daemon, status["peer"]["name"], listed) if is_cut_off else {}) | doubts,
-        set() if is_cut_off or not silent else {one.lease for one in listed.leases} - owners.keys(),
+        host=here,
+        hosts={here, *(peer["name"] for peer in peers if peer["state"] not in GONE)},
+        ranges=[parse_cidr(whole["range"]) for whole in status["ranges"]],
+        default_subnets=tuple(map(parse_cidr, status["subnet"].split())),
+        plan=plan["plan"],
+        version=plan["version"],
+        leases=listed.leases,
+        machines={machine["machine"]: machine["mac"] for machine in machines},
+        obstacles=obstacles,
+        is_whole=not silent,
+        doubts=doubts,
+        to_confirm=to_confirm,
     )
 
 
 def _maybe_released(listed: LeaseList, owners: Mapping[str, str], silent: int) -> dict[str, str]:
     """Return the leases that a silent owner may have released. For that, another host has marked them (S29)."""
     advice = "import the file again when that is back, or was removed"
-    found = (one.lease for one in listed.leases if one.lease in owners and (one.is_ending or silent > 1))
-    return {number: f"may have been released on {owners[number]}: {advice}" for number in found}
+    numbers = (lease.lease for lease in listed.leases if lease.lease in owners and (lease.is_ending or silent > 1))
+    return {number: f"may have been released on {owners[number]}: {advice}" for number in numbers}
 
 
 def _silent_owners(daemon: Client, listed: LeaseList) -> dict[str, str]:
     """Return the number of each lease whose address a silent host owns, with that host."""
-    silent = [*listed.unreachable, *(one.host for one in listed.copied)]
+    silent = [*listed.unreachable, *(copy.host for copy in listed.copied)]
     tokens = of_both_families(daemon.ring(), "tokens") if silent else []
-    owners = SortedDict((parse_address(one["first"]), one["owner"]) for one in tokens)
-    found = {}
+    owners = SortedDict((parse_address(token["first"]), token["owner"]) for token in tokens)
+    by_number = {}
     for lease in listed.leases:
         if after := owners.bisect_right(lease.at):
             owner = owners.peekitem(after - 1)[1]
             if owner in silent or name_of(owner) in silent:
-                found[lease.lease] = name_of(owner)
-    return found
+                by_number[lease.lease] = name_of(owner)
+    return by_number
 
 
 def _lasting_of(daemon: Client, host: str, listed: LeaseList) -> dict[str, str]:
     """Return the leases that a host has made for users, machines and devices."""
     devices = set(daemon.import_obstacles(devices_of=host)["devices"])
-    its = (one for one in listed.leases if one.host == host)
+    of_host = (lease for lease in listed.leases if lease.host == host)
     doubt = "may be stored on no other host, and none can be reached: import the file again when one is back"
-    return {one.lease: doubt for one in its if one.class_ in LASTING or str(one.address) in devices}
+    return {lease.lease: doubt for lease in of_host if lease.class_ in LASTING or str(lease.address) in devices}
 
 
 def _only_copied(daemon: Client, listed: LeaseList) -> dict[str, str]:
     """Return the leases that would end with a host that cannot be reached."""
-    if not (hosts := {one.host for one in listed.copied}):
+    if not (hosts := {copy.host for copy in listed.copied}):
         return {}
     devices = {text for host in hosts for text in daemon.import_obstacles(devices_of=host)["devices"]}
-    theirs = (one for one in listed.leases if one.host in hosts and one.class_ not in LASTING)
+    theirs = (lease for lease in listed.leases if lease.host in hosts and lease.class_ not in LASTING)
     return {
-        one.lease: f"is known only from a copy, and ends when {one.host} is removed:"
-        f" import the file again when {one.host} is back, or at once after its removal"
-        for one in theirs
-        if str(one.address) not in devices
+        lease.lease: f"is known only from a copy, and ends when {lease.host} is removed:"
+        f" import the file again when {lease.host} is back, or at once after its removal"
+        for lease in theirs
+        if str(lease.address) not in devices
     }
 
 
@@ -128,7 +139,9 @@ def check_plan(daemon: Client, cluster: Cluster, changes: Changes) -> str:
             planned = daemon.apply(with_entries(cluster.plan, changes.pools, changes.groups), dry_run=True)
         except RequestError as error:
             advice = ". If keepalived or vippy has the address, stop that on all hosts first"
-            return error.message + (advice if changes.groups else "")
+            if changes.groups:
+                return error.message + advice
+            return error.message
         changes.notes += [Remark("", note) for note in planned["notes"]]
     return ""
 
@@ -173,7 +186,9 @@ def _signals_deferred() -> Iterator[Callable[[], None]]:
             raise _InterruptedError("interrupted")
 
     numbers = SIGNALS if threading.current_thread() is threading.main_thread() else ()
-    before = {one: signal.signal(one, on_signal) for one in numbers if signal.getsignal(one) != signal.SIG_IGN}
+    before = {
+        number: signal.signal(number, on_signal) for number in numbers if signal.getsignal(number) != signal.SIG_IGN
+    }
     try:
         yield check
     finally:
@@ -186,7 +201,8 @@ def _make_or_undo(
 ) -> None:
     # Not the list of `cluster`: while the question was open, somebody may have claimed an address of the file.
     earlier = {lease.lease for lease in daemon.leases()}
-    begun, began_s = Changes(), daemon.import_obstacles()["now"]
+    begun = Changes()
+    began_s = daemon.import_obstacles()["now"]
     try:
         _make(daemon, cluster, changes, begun, timeout, check)
     except KeyboardInterrupt:
@@ -241,8 +257,13 @@ def _in_order(steps: Sequence[Step]) -> tuple[list[Step], ...]:
     subnets = Subnets(enclosing(*parse_interface(step.claim.address)) for step in blocks)
     outside: list[Step] = []
     inside: list[Step] = []
-    for step in (one for one in steps if one.kind != BLOCK):
-        (inside if subnets.of(parse_interface(step.claim.address)[0]) else outside).append(step)
+    for step in steps:
+        if step.kind == BLOCK:
+            continue
+        if subnets.of(parse_interface(step.claim.address)[0]):
+            inside.append(step)
+        else:
+            outside.append(step)
     return outside, blocks, inside
 
 
@@ -259,10 +280,14 @@ def _unless_refused(begun: dict[str, T], new: dict[str, T]) -> Iterator[None]:
 
 def _check_machines(daemon: Client, changes: Changes) -> None:
     """Raise RequestError if a new machine exists by now. Adding it would give its addresses to other hardware."""
-    macs = {one.machine.lower(): one.mac for one in changes.machines}
-    for one in daemon.machines()["machines"] if macs else ():
-        if macs.get(one["machine"].lower(), one["mac"]) != one["mac"]:
-            raise RequestError(f"the machine {one['machine']} was added meanwhile, with {one['mac']}")
+    macs = {new.machine.lower(): new.mac for new in changes.machines}
+    if not macs:
+        return
+    for machine in daemon.machines()["machines"]:
+        name = machine["machine"]
+        mac = machine["mac"]
+        if macs.get(name.lower(), mac) != mac:
+            raise RequestError(f"the machine {name} was added meanwhile, with {mac}")
 
 
 def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str], began_s: int) -> str:
@@ -277,15 +302,15 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
         holder = ANONYMOUS if is_nameless(lease) else lease.id
         return lease.lease not in earlier and lease.host == cluster.host and (holder, lease.interface) in wanted
 
-    found = list(filter(is_made, with_helpers(daemon.leases())))
+    imported = list(filter(is_made, with_helpers(daemon.leases())))
     now_s = daemon.import_obstacles()["now"]
-    made = [MadeLease(lease.id, lease.lease) for lease in found if began_s <= lease.since.timestamp() <= now_s]
-    older = UNDATED if len(made) < len(found) else ""
+    made = [MadeLease(lease.id, lease.lease) for lease in imported if began_s <= lease.since.timestamp() <= now_s]
+    older = UNDATED if len(made) < len(imported) else ""
     for _, leases in _batches(made, "undoing addresses"):
         daemon.undo_batch(leases=leases)
     listed = daemon.perform(Leases, cluster=True)
-    seen = {one.lease for one in (*cluster.leases, *found)}
-    if any(is_made(one) and one.lease not in seen for one in listed.leases):  # as when this host is leaving
+    seen = {lease.lease for lease in (*cluster.leases, *imported)}
+    if any(is_made(lease) and lease.lease not in seen for lease in listed.leases):  # as when this host is leaving
         return "Some addresses stay imported, as other hosts own them by now: repeat the command on a member"
     if not (changes.pools or changes.machines or changes.groups):
         return NOTHING + older
@@ -295,22 +320,37 @@ def _undo(daemon: Client, cluster: Cluster, changes: Changes, earlier: set[str],
             f" have imported them too: repeat the command when all hosts are back{older}"
         )
     subnets = {name: parse_cidr(pool["cidr"]) for name, pool in changes.pools.items()}
-    pools, known = Subnets(subnets.values()), {one.lease for one in cluster.leases} | {one.lease for one in made}
-    used = {cidr for one in listed.leases if one.lease not in known for cidr in pools.of(one.at)}
+    pools = Subnets(subnets.values())
+    known = {lease.lease for lease in cluster.leases} | {lease.lease for lease in made}
+    used = {cidr for lease in listed.leases if lease.lease not in known for cidr in pools.of(lease.at)}
     unused_pools = {name: pool for name, pool in changes.pools.items() if subnets[name] not in used}
     if changes.machines:
-        unused = {(one["machine"], one["mac"]) for one in daemon.machines()["machines"] if not one["addresses"]}
-        names = [one.machine for one in changes.machines if (one.machine, one.mac) in unused]
-        for _, machines in _batches(names, "undoing machines"):
-            daemon.undo_batch(machines=machines)
+        _undo_machines(daemon, changes.machines)
+    _undo_plan(daemon, unused_pools, changes.groups)
+    if used:
+        return f"No address was imported. New pools in which others have got addresses stay{older}"
+    return NOTHING + older
+
+
+def _undo_machines(daemon: Client, added: Sequence[NewMachine]) -> None:
+    """Remove the new machines that have no address."""
+    listed = daemon.machines()["machines"]
+    unused = {(machine["machine"], machine["mac"]) for machine in listed if not machine["addresses"]}
+    names = [new.machine for new in added if (new.machine, new.mac) in unused]
+    for _, machines in _batches(names, "undoing machines"):
+        daemon.undo_batch(machines=machines)
+
+
+def _undo_plan(daemon: Client, pools: Mapping[str, dict[str, object]], groups: Mapping[str, dict[str, object]]) -> None:
+    """Take these pools and groups out of the plan, if they still are as the import has made them."""
     now = daemon.plan()
     plan = dict(now["plan"])
-    for kind, new in (("pool", unused_pools), ("group", changes.groups)):
+    for kind, new in (("pool", pools), ("group", groups)):
         if kind in plan:
-            plan[kind] = {name: one for name, one in plan[kind].items() if not _is_as_made(one, new.get(name))}
+            present = plan[kind].items()
+            plan[kind] = {name: settings for name, settings in present if not _is_as_made(settings, new.get(name))}
     if plan != now["plan"]:
         daemon.apply(plan, based_on=now["version"])
-    return ("No address was imported. New pools in which others have got addresses stay" if used else NOTHING) + older
 
 
 def _is_as_made(settings: dict[str, object], made: dict[str, object] | None) -> bool:

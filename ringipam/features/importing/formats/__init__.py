@@ -58,7 +58,8 @@ READERS: dict[str, Callable[[str, str, Found, Choices], None]] = {
 
 def read(path: str, format_: str | None, choices: Choices) -> Found:
     """Read a file or host-local's directory. Raises RequestError if nothing in it can be understood."""
-    name, found = "standard input" if path == "-" else path, Found()
+    name = "standard input" if path == "-" else path
+    found = Found()
     if path != "-" and Path(path).is_dir():
         found.format = "host-local"
         hostlocal.read(Path(path), found)

@@ -40,11 +40,11 @@ class Statement:
 
     def all(self, *start: str) -> list[Statement]:
         """Return the statements of its block that begin with these words."""
-        return [one for one in self.block if tuple(one.words[: len(start)]) == start]
+        return [statement for statement in self.block if tuple(statement.words[: len(start)]) == start]
 
     def value(self, *start: str) -> str:
         """Return the word after these in its block, or ""."""
-        return next((word for one in self.all(*start) for word in one.words[len(start) :]), "")
+        return next((word for statement in self.all(*start) for word in statement.words[len(start) :]), "")
 
     def word(self, index: int) -> str:
         return self.words[index] if index < len(self.words) else ""
@@ -66,18 +66,23 @@ def parse(text: str, name: str, syntax: Syntax, includes: Includes) -> Statement
 
 def _include(outer: Statement, syntax: Syntax, includes: Includes) -> None:
     block = []
-    for one in outer.block:
-        if one.is_include:
-            files = [parse(*file, syntax, includes) for file in includes.read(one.place, one.word(1))]
-            block += [inner for file in files for inner in file.block] if files else [one]
+    for statement in outer.block:
+        if statement.is_include:
+            files = [parse(*file, syntax, includes) for file in includes.read(statement.place, statement.word(1))]
+            if files:
+                block += [inner for file in files for inner in file.block]
+            else:
+                block.append(statement)
         else:
-            _include(one, syntax, includes)
-            block.append(one)
+            _include(statement, syntax, includes)
+            block.append(statement)
     outer.block = block
 
 
 def _parse(text: str, name: str, syntax: Syntax) -> Statement:
-    open_, line, count = [Statement(name, [])], 1, 0
+    open_ = [Statement(name, [])]
+    line = 1
+    count = 0
     current: Statement | None = None
     for match in syntax.token.finditer(text):
         token = match[0]
@@ -115,4 +120,6 @@ def _unquoted(quoted: re.Match[str]) -> str:
 
 def _unescaped(escape: re.Match[str]) -> str:
     octal, hexadecimal, letter = escape.groups()
-    return CONTROLS.get(letter, letter) if letter else chr(int(octal, 8) if octal else int(hexadecimal, 16))
+    if letter:
+        return CONTROLS.get(letter, letter)
+    return chr(int(octal, 8) if octal else int(hexadecimal, 16))

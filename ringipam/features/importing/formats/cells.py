@@ -24,7 +24,8 @@ FREE = re.compile(
     r"|frei|verfügbar|unbenutzt|ungenutzt|unbelegt)\W*",
     re.IGNORECASE,
 )
-YES, NO = ("yes", "y", "x", "true", "ja", "wahr", "1", "✓"), ("no", "n", "false", "nein", "falsch")
+YES = ("yes", "y", "x", "true", "ja", "wahr", "1", "✓")
+NO = ("no", "n", "false", "nein", "falsch")
 
 
 def passes(parse: Callable[[str], object], cell: str) -> bool:
@@ -93,11 +94,13 @@ def is_text(cell: str) -> bool:
 
 def prefix_of(cells: list[str]) -> tuple[int | None, Cidr | None]:
     """Return the prefix length that these cells tell, and the subnet if they tell that too. Raises RequestError."""
-    lens, start = set(), None
+    lens = set()
+    start = None
     for cell in cells:
         if is_start(cell):
             start, length = parse_host(cell)
-            lens |= {length} if length is not None else set()
+            if length is not None:
+                lens.add(length)
         elif not is_word(cell):
             lens.add(parse_mask(re.sub(r" *\(.*\)$", "", cell)))
     if len(lens) > 1:
@@ -105,4 +108,6 @@ def prefix_of(cells: list[str]) -> tuple[int | None, Cidr | None]:
     if not lens:
         return None, None
     length = lens.pop()
-    return length, None if start is None else enclosing(*parse_interface(f"{address_text(start)}/{length}"))
+    if start is None:
+        return length, None
+    return length, enclosing(*parse_interface(f"{address_text(start)}/{length}"))

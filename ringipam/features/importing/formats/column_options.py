@@ -36,13 +36,14 @@ def columns_of(tables: Sequence[Table], choices: Choices) -> list[Columns]:
         offered.update((role, answer.casefold()) for answer in answers)
         return answers[0]
 
-    for table in tables if len(titled) < len(options) else ():
-        recognise(table, _given(table, [], titled), collect)
-    letters = [one for one in options if one not in titled and one not in offered]
+    if len(titled) < len(options):
+        for table in tables:
+            recognise(table, _given(table, [], titled), collect)
+    letters = [option for option in options if option not in titled and option not in offered]
 
     def ask(table: Table, role: str, answers: list[str]) -> str:
-        for its, text in reversed(options):
-            if its == role and text in map(str.casefold, answers):
+        for given_role, text in reversed(options):
+            if given_role == role and text in map(str.casefold, answers):
                 return text
         return choices.ask(f"{table.place}: which column has the {role}", f"--column {role}=COLUMN", answers)
 
@@ -58,8 +59,8 @@ def _check(tables: Sequence[Table], choices: Choices) -> None:
 
 def _given(table: Table, letters: Sequence[Option], titled: Sequence[Option]) -> dict[str, list[int]]:
     """Return the columns that the options name in a table, by role. A title is surer than a letter."""
-    given = {role: found for role, text in letters if (found := _lettered(table, text)) or text == NONE}
-    return given | {role: found for role, text in titled if (found := _titled(table, text))}
+    given = {role: columns for role, text in letters if (columns := _lettered(table, text)) or text == NONE}
+    return given | {role: columns for role, text in titled if (columns := _titled(table, text))}
 
 
 def _plain(title: str) -> str:
@@ -72,5 +73,5 @@ def _titled(table: Table, text: str) -> list[int]:
 
 def _lettered(table: Table, text: str) -> list[int]:
     """The letters of the table on the left count for its neighbours too."""
-    found = [at for at in range(table.width) if letter_of(at) == text.upper()]
-    return [at if any(table.titles[: at + 1]) else at + table.shift for at in found]
+    columns = [at for at in range(table.width) if letter_of(at) == text.upper()]
+    return [at if any(table.titles[: at + 1]) else at + table.shift for at in columns]

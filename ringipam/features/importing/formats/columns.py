@@ -60,9 +60,11 @@ class Columns:
         return titles[at] if at < len(titles) and titles[at] and titles.count(titles[at]) == 1 else letter_of(at)
 
     def __str__(self) -> str:
-        used = ((role, found) for role, found in self.roles.items() if found and role in TAKEN)
+        used = ((role, columns) for role, columns in self.roles.items() if columns and role in TAKEN)
         joint = {"name": " or "}
-        return ", ".join(f"{role} = {joint.get(role, ' and ').join(map(self.title, found))}" for role, found in used)
+        return ", ".join(
+            f"{role} = {joint.get(role, ' and ').join(map(self.title, columns))}" for role, columns in used
+        )
 
 
 def recognise(table: Table, given: Mapping[str, list[int]], ask: Ask) -> Columns:
@@ -78,7 +80,9 @@ def recognise(table: Table, given: Mapping[str, list[int]], ask: Ask) -> Columns
 class _Recogniser:
     def __init__(self, table: Table, given: Mapping[str, list[int]], ask: Ask) -> None:
         self.columns = Columns(table, dict(given), set(given))
-        self._table, self._ask, self._roles = table, ask, self.columns.roles
+        self._table = table
+        self._ask = ask
+        self._roles = self.columns.roles
         sample = table.data[:: len(table.data) // SAMPLED + 1]
         self._values = [_filled(sample, at) for at in range(table.width)]
         self._titles = table.titles + [""] * (table.width - len(table.titles))
@@ -88,8 +92,10 @@ class _Recogniser:
     # ── by titles ────────────────────────────────────────────────────────────────────────────────
 
     def by_titles(self) -> None:
-        roles, values, given = self._roles, self._values, self.columns.given
-        free = [at for at in range(self._table.width) if not any(at in found for found in roles.values())]
+        roles = self._roles
+        values = self._values
+        given = self.columns.given
+        free = [at for at in range(self._table.width) if not any(at in columns for columns in roles.values())]
         for at in free:
             if (role := self._role_of(at)) not in given:
                 roles.setdefault(role, []).append(at)
@@ -117,7 +123,9 @@ class _Recogniser:
     # ── by content ───────────────────────────────────────────────────────────────────────────────
 
     def by_content(self) -> None:
-        roles, values, given = self._roles, self._values, self.columns.given
+        roles = self._roles
+        values = self._values
+        given = self.columns.given
         if not roles["address"] and "address" not in given and not any(map(self._has_hosts, self._unknown)):
             self._take_addresses_of_another_role()
         numbered = [at for at in roles["prefix"] if _most(str.isdecimal, values[at])]
@@ -140,7 +148,8 @@ class _Recogniser:
         """The only addresses of a table can stand below "CIDR" or "Router IP"."""
         roles, values = self._roles, self._values
         hosts = [at for at in roles["prefix"] if _most(kind.is_host, values[at]) and not self._has_networks(at)]
-        roles["address"], roles["prefix"] = hosts, [at for at in roles["prefix"] if at not in hosts]
+        roles["address"] = hosts
+        roles["prefix"] = [at for at in roles["prefix"] if at not in hosts]
         if hosts or self._is_about_vlans() or any(any(map(kind.is_start, values[at])) for at in roles["prefix"]):
             return
         for role in {"gateway", "service"} - self.columns.given:
@@ -156,7 +165,8 @@ class _Recogniser:
         [at] = roles["address"]
         is_range = re.search("range|net|cidr", self._keys[at]) and self._is_about_vlans()
         if is_range and self._has_a_subnet_in_each_row([at], at):
-            roles["gateway"], roles["address"] = [at], []
+            roles["gateway"] = [at]
+            roles["address"] = []
 
     def _guesses(self) -> Mapping[str, Callable[[], list[int]]]:
         """Role → the columns without a known title that look like it."""
@@ -177,7 +187,8 @@ class _Recogniser:
 
     def _guess_addresses(self) -> list[int]:
         """In a table of subnets, "First IP" is no device. "Firewall" is none if the table is clearly about VLANs."""
-        hosts, prefixes = list(filter(self._has_hosts, self._unknown)), self._roles["prefix"]
+        hosts = list(filter(self._has_hosts, self._unknown))
+        prefixes = self._roles["prefix"]
         if not hosts or self._roles["mac"] or not self._has_a_subnet_in_each_row(prefixes, hosts[0]):
             return hosts
         hosts = [at for at in hosts if not BOUND.search(self._keys[at])]
@@ -196,8 +207,8 @@ class _Recogniser:
         """Whether the columns `prefixes` name another subnet in each row that has something in the column `filled`."""
         rows = [row for row in self._table.data if _filled([row], filled)]
         with suppress(RequestError):
-            cells = ([cell for at in prefixes for cell in _filled([row], at)] for row in rows)
-            subnets = {kind.prefix_of(one)[1] or next(filter(kind.is_start, one), None) for one in cells}
+            by_row = ([cell for at in prefixes for cell in _filled([row], at)] for row in rows)
+            subnets = {kind.prefix_of(cells)[1] or next(filter(kind.is_start, cells), None) for cells in by_row}
             return len(subnets - {None}) == len(rows)
         return False
 
@@ -218,7 +229,9 @@ class _Recogniser:
     def _is_in_doubt(self, role: str, *, is_guessed: bool) -> bool:
         columns = [self._values[at] for at in self._roles[role]]
         if role == "address":  # one for IPv4 and one for IPv6 are both meant
-            families = [{family_of(parse_host(cell)[0]) for cell in filter(kind.is_address, one)} for one in columns]
+            families = [
+                {family_of(parse_host(cell)[0]) for cell in filter(kind.is_address, cells)} for cells in columns
+            ]
             return sum(map(len, families)) > len(set().union(*families))
         return len(columns) > 1 and (role == "mac" or (role == "name" and is_guessed))
 
@@ -233,9 +246,13 @@ class _Recogniser:
         guessed = [at for at in titled if all(map(WORDS.fullmatch, self._values[at]))]
         if not any(self._values[at] for at in roles["name"]) and len(guessed) == 1:
             roles["name"] = guessed
-        others = [*roles["name"][1:], *(at for at in guessed if at not in roles["name"])] if roles["name"] else []
+        others = []
+        if roles["name"]:
+            others = [*roles["name"][1:], *(at for at in guessed if at not in roles["name"])]
         roles["name"] = roles["name"][:1]
-        for at in () if "port" in self._keys else others:  # phpIPAM's "device" is the switch
+        if "port" in self._keys:  # phpIPAM's "device" is the switch
+            return
+        for at in others:
             cells = _filled(rows, at)
             gaps = _filled([row for row in rows if not self.columns.cells("name", row)], at)
             is_unique = at not in guessed and len(set(cells)) == len(cells)
@@ -255,7 +272,8 @@ class _Recogniser:
 
 
 def letter_of(at: int) -> str:
-    return (letter_of(at // 26 - 1) if at >= 26 else "") + chr(ord("A") + at % 26)
+    before = letter_of(at // 26 - 1) if at >= 26 else ""
+    return before + chr(ord("A") + at % 26)
 
 
 def _filled(rows: Sequence[list[str]], at: int) -> list[str]:

@@ -32,14 +32,14 @@ def read_weave(text: str, name: str, found: Found, choices: Choices) -> None:
     """Read the answer to `GET /ip`, or the output of `weave ps`."""
     if "{" in text:
         owned = parse_json(text, name, _Owned, NOT_KNOWN).owned or ()
-        owners = [(name, one.containerid, one.addrs or []) for one in owned]
+        owners = [(name, owner.containerid, owner.addrs or []) for owner in owned]
     else:
         lines = enumerate(map(str.split, text.split("\n")), 1)
         owners = [(f"{name}:{number}", words[0], words[2:]) for number, words in lines if words]
     running = Running() if choices.network else None
     for place, holder, texts in owners:
-        for set_, one in enumerate(texts):
-            found.attempt(place, _read_owned, place, holder, one, set_, running, found, choices)
+        for set_, address in enumerate(texts):
+            found.attempt(place, _read_owned, place, holder, address, set_, running, found, choices)
     if any(len(holder) == SHORT_ID_LENGTH and holder != EXPOSED for _, holder, _ in owners):
         found.note(name, f"short ids give static addresses, which you release by hand. {OWNED} prints whole ones")
 
@@ -100,24 +100,29 @@ def read_docker(text: str, name: str, found: Found, _: Choices) -> None:
 
 def _unnamed_gateway(subnet: Cidr, config: _Range, network: _Network) -> str:
     """Docker takes the first address that it can issue, and may not show that. If that has a holder, there is none."""
-    first = max(subnet.start + 1, enclosing(*parse_interface(config.part)).start if config.part else 0)
+    part_start = enclosing(*parse_interface(config.part)).start if config.part else 0
+    first = max(subnet.start + 1, part_start)
     held = [f"{text}/{subnet.prefix_len}" for text in (config.auxiliary_addresses or {}).values()]
-    held += (text for one in (network.containers or {}).values() for text in (one.ipv4, one.ipv6) if text)
+    held += (
+        text for endpoint in (network.containers or {}).values() for text in (endpoint.ipv4, endpoint.ipv6) if text
+    )
     is_free = first in subnet.issuable and all(parse_interface(text)[0] != first for text in held)
     return address_text(first) if is_free else ""
 
 
 def _read_network(place: str, network: _Network, found: Found) -> None:
-    for one in network.ipam.config or ():
-        subnet = parse_cidr(one.subnet)
-        gateway = one.gateway.partition("/")[0]
+    for config in network.ipam.config or ():
+        subnet = parse_cidr(config.subnet)
+        gateway = config.gateway.partition("/")[0]
         gateway = gateway and address_text(parse_interface(f"{gateway}/{subnet.prefix_len}")[0])
         if not gateway and network.ipam.driver in ("", "default"):
-            gateway = _unnamed_gateway(subnet, one, network)
+            gateway = _unnamed_gateway(subnet, config, network)
         found.subnets.append(Subnet(place, subnet, f"Docker's network {network.name}", gateway))
-        if one.part:
-            found.note(place, f"Docker issues only from {one.part}: exclude the rest from the pool before you use that")
-        for name, text in (one.auxiliary_addresses or {}).items():
+        if config.part:
+            found.note(
+                place, f"Docker issues only from {config.part}: exclude the rest from the pool before you use that"
+            )
+        for name, text in (config.auxiliary_addresses or {}).items():
             found.add(Entry(place, *parse_interface(f"{text}/{subnet.prefix_len}"), name))
     for holder, endpoint in (network.containers or {}).items():
         class_ = CONTAINER if len(holder) == CONTAINER_ID_LENGTH else STATIC

@@ -24,32 +24,33 @@ def read(text: str, name: str, found: Found, choices: Choices) -> None:
 
 
 def _read_block(outer: Statement, found: Found) -> None:
-    for one in outer.block:
-        if _lacks_semicolon(one):
-            raise RequestError(f"{one.place}: a semicolon is missing")
-        match one.word(0):
+    for statement in outer.block:
+        if _lacks_semicolon(statement):
+            raise RequestError(f"{statement.place}: a semicolon is missing")
+        match statement.word(0):
             case "host":
-                found.attempt(one.place, _read_reservation, one, found)
+                found.attempt(statement.place, _read_reservation, statement, found)
             case "subnet" | "subnet6":
-                found.attempt(one.place, _read_subnet, one, found)
-            case "option" if one.word(1) == "routers":
-                found.attempt(one.place, _read_routers, one, found)
+                found.attempt(statement.place, _read_subnet, statement, found)
+            case "option" if statement.word(1) == "routers":
+                found.attempt(statement.place, _read_routers, statement, found)
             case "range" | "range6" | "prefix6":
-                found.note(
-                    one.place,
-                    DYNAMIC.format("-".join(word for word in one.words[1:] if word[:1].isdigit() or ":" in word)),
-                )
+                bounds = [word for word in statement.words[1:] if word[:1].isdigit() or ":" in word]
+                found.note(statement.place, DYNAMIC.format("-".join(bounds)))
             case "fixed-prefix6":
-                found.note(one.place, f"{one.word(1)} is not taken over: make it a pool with `managed = false`")
-            case "lease" | "iaaddr" | "iaprefix" if one.value("binding", "state") not in ENDED:
-                found.problem(
-                    one.place, f"the dynamic lease of {one.word(1)} is not taken over: exclude it if it is in use"
+                found.note(
+                    statement.place, f"{statement.word(1)} is not taken over: make it a pool with `managed = false`"
                 )
-            case word if word not in READ and one.words[:2] != ["hardware", "ethernet"]:
-                found.skip(one.place, SETTINGS)
+            case "lease" | "iaaddr" | "iaprefix" if statement.value("binding", "state") not in ENDED:
+                found.problem(
+                    statement.place,
+                    f"the dynamic lease of {statement.word(1)} is not taken over: exclude it if it is in use",
+                )
+            case word if word not in READ and statement.words[:2] != ["hardware", "ethernet"]:
+                found.skip(statement.place, SETTINGS)
             case _:
                 pass
-        _read_block(one, found)
+        _read_block(statement, found)
 
 
 def _lacks_semicolon(statement: Statement) -> bool:
@@ -76,7 +77,7 @@ def _read_routers(option: Statement, found: Found) -> None:
 
 
 def _read_reservation(host: Statement, found: Found) -> None:
-    texts = [word for key in ("fixed-address", "fixed-address6") for one in host.all(key) for word in one.words[1:]]
+    texts = [word for key in ("fixed-address", "fixed-address6") for fixed in host.all(key) for word in fixed.words[1:]]
     if not texts:
         found.note(host.place, f"{host.word(1)} has no fixed address")
     hardware = host.value("hardware", "ethernet")

@@ -38,13 +38,14 @@ def read(text: str, name: str, found: Found, choices: Choices) -> None:
     reader = _Reader(found, Includes(name, text, found, choices))
     reader.read(text, name, "")
     seen = {entry.address for entry in found.entries}
-    for its_text, its_name in reader.hosts_files:
-        hosts.read_lines(its_text, its_name, seen, found)
+    for hosts_text, hosts_name in reader.hosts_files:
+        hosts.read_lines(hosts_text, hosts_name, seen, found)
 
 
 class _Reader:
     def __init__(self, found: Found, includes: Includes) -> None:
-        self._found, self._includes = found, includes
+        self._found = found
+        self._includes = includes
         self.hosts_files: list[tuple[str, str]] = []
         """They are read last, as a reservation tells more about an address."""
 
@@ -83,7 +84,8 @@ class _Reader:
 def _lines(text: str, name: str, found: Found) -> Iterator[tuple[str, list[str], str]]:
     """Yield the place, the fields and the comment of each line that has content."""
     for number, line in enumerate(io.StringIO(text), 1):
-        fields, comment = [""], ""
+        fields = [""]
+        comment = ""
         for piece in PIECE.finditer(line.rstrip()):
             if piece[0] == '"':
                 found.problem(f"{name}:{number}", "a quote is not closed")
@@ -97,59 +99,65 @@ def _lines(text: str, name: str, found: Found) -> Iterator[tuple[str, list[str],
             else:
                 fields[-1] += piece[0]
         else:
-            if any(fields := [one.strip() for one in fields]):
+            if any(fields := [field.strip() for field in fields]):
                 yield f"{name}:{number}", fields, comment
 
 
 def _is_read(endings: list[str], name: str) -> bool:
     """Whether dnsmasq reads a file of a directory. `*.conf` selects files, and `.bak` leaves files out."""
-    only = tuple(one[1:] for one in endings if one.startswith("*"))
-    never = ("~", *(one for one in endings if one and not one.startswith("*")))
+    only = tuple(ending[1:] for ending in endings if ending.startswith("*"))
+    never = ("~", *(ending for ending in endings if ending and not ending.startswith("*")))
     is_hidden = name.startswith(".") or (name.startswith("#") and name.endswith("#"))
     return not is_hidden and not name.endswith(never) and name.endswith(only or "")
 
 
 def _read_routers(place: str, fields: list[str], found: Found) -> None:
-    option = next((one for one in fields if one.isdecimal() or one.startswith(("option", "vendor:", "encap:"))), "")
+    option = next(
+        (field for field in fields if field.isdecimal() or field.startswith(("option", "vendor:", "encap:"))), ""
+    )
     if option in ("3", "option:router"):
-        found.routers += [(place, parse_address(one)) for one in fields if IPV4.fullmatch(one)]
+        found.routers += [(place, parse_address(field)) for field in fields if IPV4.fullmatch(field)]
     else:
         found.skip(place, SETTINGS)
 
 
 def _read_range(place: str, fields: list[str], found: Found) -> None:
     """The mask is optional, as dnsmasq knows that of its interface. IPv6 has 64 bits by default."""
-    texts = [one for one in fields if IPV4.fullmatch(one) or IPV6.fullmatch(one)]
+    texts = [field for field in fields if IPV4.fullmatch(field) or IPV6.fullmatch(field)]
     is_static = "static" in fields
     if not is_static:
-        found.note(place, DYNAMIC.format("-".join(one for one in texts[:2] if not one.startswith("255.")) or "a range"))
+        found.note(
+            place, DYNAMIC.format("-".join(text for text in texts[:2] if not text.startswith("255.")) or "a range")
+        )
     if not texts:
         found.note(place, "the range names no subnet, as dnsmasq takes that from an interface")
         return
-    mask = next((one for one in texts[1:] if one.startswith("255.")), "")
-    ends = [parse_address(one) for one in texts[:2] if one != mask]
+    mask = next((text for text in texts[1:] if text.startswith("255.")), "")
+    ends = [parse_address(text) for text in texts[:2] if text != mask]
     if family_of(ends[0]) != family_of(ends[-1]):
         raise RequestError("the range has an IPv4 and an IPv6 address")
     if family_of(ends[0]) == 6:
         after = fields[fields.index(texts[-1]) + 1 :]
-        mask = next((one for one in after if re.fullmatch("6[4-9]|[7-9][0-9]|1[01][0-9]|12[0-8]", one)), "64")
+        mask = next((field for field in after if re.fullmatch("6[4-9]|[7-9][0-9]|1[01][0-9]|12[0-8]", field)), "64")
     if mask or not is_static:
         found.spans.append(Span(place, min(ends), max(ends), parse_mask(mask) if mask else None))
 
 
 def _read_host(place: str, fields: list[str], comment: str, found: Found) -> None:
-    macs, texts, names = [], [], []
-    for one in filter(None, fields):
-        if MAC.fullmatch(one):
-            macs.append(one)
-        elif one.startswith("[::"):
+    macs = []
+    texts = []
+    names = []
+    for field in filter(None, fields):
+        if MAC.fullmatch(field):
+            macs.append(field)
+        elif field.startswith("[::"):
             found.skip(place, "IPv6 addresses without a prefix are left out")
-        elif re.fullmatch(r"[0-9]+\.[0-9.]+|\[.*\]", one):
-            texts.append(one.strip("[]"))
-        elif not (LEASE_TIME.fullmatch(one) or one.startswith(("id:", "set:", "tag:", "net:"))):
-            if MISTYPED.search(one):
-                raise RequestError(f"neither an address, a MAC address nor a name: {one[:80]!r}")
-            names.append(one)
+        elif re.fullmatch(r"[0-9]+\.[0-9.]+|\[.*\]", field):
+            texts.append(field.strip("[]"))
+        elif not (LEASE_TIME.fullmatch(field) or field.startswith(("id:", "set:", "tag:", "net:"))):
+            if MISTYPED.search(field):
+                raise RequestError(f"neither an address, a MAC address nor a name: {field[:80]!r}")
+            names.append(field)
     if not texts or "ignore" in names:
         found.note(place, "the entry has no fixed address")
         return

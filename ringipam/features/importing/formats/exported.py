@@ -78,5 +78,6 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
     claimed_on = cells["host"] if class_ == STATIC and VIA not in labels else ""
     class_ = STATIC if class_ in LASTING else class_  # the id tells that
     entry = Entry(place, address, prefix_len, mac=mac, id=holder, class_=class_, labels=labels)
-    entry.host, entry.claimed_on = host, claimed_on
+    entry.host = host
+    entry.claimed_on = claimed_on
     found.add(entry)

@@ -42,7 +42,8 @@ def _placed(text: str, device: str) -> str:
     """Both programs take an address without a length for a network of its own."""
     address, prefix_len = parse_host(text)
     length = Cidr(address, 0).bits if prefix_len is None else prefix_len
-    return f"{address_text(address)}/{length}" + (f"@{device}" if device else "")
+    interface = f"{address_text(address)}/{length}"
+    return f"{interface}@{device}" if device else interface
 
 
 # ── keepalived ───────────────────────────────────────────────────────────────────────────────────
@@ -51,30 +52,31 @@ def _placed(text: str, device: str) -> str:
 def read_keepalived(text: str, name: str, found: Found, choices: Choices) -> None:
     top = parse(text, name, KEEPALIVED, Includes(name, text, found, choices))
     instances: dict[str, Statement] = {}
-    for one in top.all("vrrp_instance"):
-        if (first := instances.setdefault(one.word(1), one)) is not one:
-            found.problem(one.place, f"{first.place} has an instance {one.word(1)} too: rename one of them")
-    for one in top.block:
-        if one.word(0).startswith(EVALUATED):
-            found.problem(one.place, f"{_keyword(one)} is not evaluated: import a file that has the result")
-        elif one.word(0) == "global_defs":
-            found.skip(one.place, SETTINGS)
-        elif one.word(0) not in ("vrrp_instance", "vrrp_sync_group", "vrrp_script") and not one.is_include:
-            found.note(one.place, f"{one.word(0)} is not taken over: ringipam only moves addresses")
+    for instance in top.all("vrrp_instance"):
+        if (first := instances.setdefault(instance.word(1), instance)) is not instance:
+            found.problem(instance.place, f"{first.place} has an instance {instance.word(1)} too: rename one of them")
+    for statement in top.block:
+        if statement.word(0).startswith(EVALUATED):
+            found.problem(statement.place, f"{_keyword(statement)} is not evaluated: import a file that has the result")
+        elif statement.word(0) == "global_defs":
+            found.skip(statement.place, SETTINGS)
+        elif statement.word(0) not in ("vrrp_instance", "vrrp_sync_group", "vrrp_script") and not statement.is_include:
+            found.note(statement.place, f"{statement.word(0)} is not taken over: ringipam only moves addresses")
     for sync in top.all("vrrp_sync_group"):
-        names = [word for group in sync.all("group") for one in group.block for word in one.words]
-        if missing := [one for one in names if one not in instances]:
+        names = [word for group in sync.all("group") for line in group.block for word in line.words]
+        if missing := [member for member in names if member not in instances]:
             found.problem(sync.place, f"there is no vrrp_instance {missing[0]}, or it is in another group")
-        members = [instances.pop(one) for one in names if one in instances]
+        members = [instances.pop(member) for member in names if member in instances]
         found.attempt(sync.place, _read_group, [sync, *members], top, found, choices)
-    for one in instances.values():
-        found.attempt(one.place, _read_group, [one], top, found, choices)
+    for instance in instances.values():
+        found.attempt(instance.place, _read_group, [instance], top, found, choices)
 
 
 def _read_group(parts: list[Statement], top: Statement, found: Found, choices: Choices) -> None:
     """Make one group of an instance, or of a sync group and its instances."""
-    name, place = as_name(parts[0].word(1)), parts[0].place
-    whole = Statement(place, [], [one for part in parts for one in part.block])
+    name = as_name(parts[0].word(1))
+    place = parts[0].place
+    whole = Statement(place, [], [statement for part in parts for statement in part.block])
     _check_settings(name, whole, found)
     settings: dict[str, Any] = {"addresses": [text for part in parts for text in _addresses(part, found)]}
     if whole.value("state").upper() == "MASTER":
@@ -100,15 +102,17 @@ def _read_group(parts: list[Statement], top: Statement, found: Found, choices: C
 
 
 def _check_settings(name: str, whole: Statement, found: Found) -> None:
-    if unread := next((one for outer in whole.block for one in (outer, *outer.block) if one.is_include), None):
+    if unread := next((inner for outer in whole.block for inner in (outer, *outer.block) if inner.is_include), None):
         raise RequestError(f"{name} needs {unread.word(1)}, which is not read")
-    for one in whole.block:
-        if one.word(0).startswith(EVALUATED):
-            raise RequestError(f"{_keyword(one)} in {one.place} is not evaluated: write the instance without it")
-        if OF_VRRP.fullmatch(one.word(0)):
-            found.skip(one.place, SETTINGS)
-        elif one.word(0) not in TAKEN:
-            found.note(one.place, f"{one.word(0)} is not taken over")
+    for setting in whole.block:
+        if setting.word(0).startswith(EVALUATED):
+            raise RequestError(
+                f"{_keyword(setting)} in {setting.place} is not evaluated: write the instance without it"
+            )
+        if OF_VRRP.fullmatch(setting.word(0)):
+            found.skip(setting.place, SETTINGS)
+        elif setting.word(0) not in TAKEN:
+            found.note(setting.place, f"{setting.word(0)} is not taken over")
 
 
 def _keyword(statement: Statement) -> str:
@@ -141,11 +145,11 @@ def _note_rights(name: str, command: str, found: Found) -> None:
 
 
 def _hook(whole: Statement, key: str, found: Found) -> str:
-    if len({one.word(1) for one in whole.all(key)}) > 1:
+    if len({hook.word(1) for hook in whole.all(key)}) > 1:
         raise RequestError(f"a group has one hook for {key}: join the commands of its instances in one script")
-    for one in whole.all(key):
-        if one.words[2:]:
-            found.note(one.place, f"{' '.join(one.words[2:])!r} is not taken over: hooks run as the daemon's user")
+    for hook in whole.all(key):
+        if hook.words[2:]:
+            found.note(hook.place, f"{' '.join(hook.words[2:])!r} is not taken over: hooks run as the daemon's user")
     return whole.value(key)
 
 
@@ -176,14 +180,14 @@ def _check(whole: Statement, top: Statement, commands: dict[str, str], found: Fo
     script = next(iter(top.all("vrrp_script", name)), None)
     if script is None or not script.value("script"):
         raise RequestError(f"there is no vrrp_script {name} with a script")
-    if any("reverse" in one.words for one in (line, *script.all("weight"))):
+    if any("reverse" in statement.words for statement in (line, *script.all("weight"))):
         raise RequestError(f"a check cannot be reversed: let {name} succeed on a healthy host")
-    for one in script.block:
-        if one.word(0) not in ("script", "weight", *CHECK):
-            found.note(one.place, f"{one.word(0)} is not taken over")
+    for setting in script.block:
+        if setting.word(0) not in ("script", "weight", *CHECK):
+            found.note(setting.place, f"{setting.word(0)} is not taken over")
     if script.value("weight") not in ("", "0") or "weight" in line.words:
         found.note(script.place, "weight is not taken over: a host that fails the check hands the group over")
-    _, first, *rest = next(one for one in script.all("script") if one.words[1:]).words
+    _, first, *rest = next(setting for setting in script.all("script") if setting.words[1:]).words
     commands[as_name(name)] = " ".join([first, *(shlex.quote(word) if " " in word else word for word in rest)])
     check: dict[str, Any] = {"command": as_name(name), "rise": 1, "fall": 1}  # keepalived's defaults
     for key, ours in CHECK.items():
@@ -217,24 +221,25 @@ def read_vippy(text: str, name: str, found: Found, _: Choices) -> None:
     if config.plugins:
         found.note(name, "plugins are not taken over: give the groups a check and hooks")
     for number, items in enumerate(config.vips, 1):
-        first = next((one.ip for one in items if isinstance(one, _Vip)), "")
+        first = next((vip.ip for vip in items if isinstance(vip, _Vip)), "")
         line = text.count("\n", 0, text.find(f'"{first}"', text.find('"vips"')) + 1) + 1
         found.attempt(f"{name}:{line}", _read_vips, f"{name}:{line}", number, items, config, found)
 
 
 def _read_vips(place: str, number: int, items: list[str | _Vip], config: _Vippy, found: Found) -> None:
-    vips = [one for one in items if isinstance(one, _Vip)]
-    settings: dict[str, Any] = {"addresses": [_placed(one.ip, one.interface) for one in vips]}
+    vips = [vip for vip in items if isinstance(vip, _Vip)]
+    settings: dict[str, Any] = {"addresses": [_placed(vip.ip, vip.interface) for vip in vips]}
     if items and isinstance(items[0], str):
         settings["prefer"] = items[0]
-    own = [_network(one.ip) for one in vips]
-    told = (_network(one.ip) for one in config.notify if isinstance(one, _Vip))
-    near = [subnet for subnet in told if any(subnet.range.intersect(one.range) for one in own)]
+    own = [_network(vip.ip) for vip in vips]
+    told = (_network(vip.ip) for vip in config.notify if isinstance(vip, _Vip))
+    near = [subnet for subnet in told if any(subnet.range.intersect(network.range) for network in own)]
     if sum(subnet.size for subnet in near) > NOTIFIED_MAX:
         found.note(place, f"notify is not taken over, as it has more than {NOTIFIED_MAX} addresses")
     elif near:
         settings["notify"] = list(map(str, near))
-    found.groups.append(FoundGroup(place, as_name(f"vip-{vips[0].ip.partition('/')[0] if vips else number}"), settings))
+    suffix = vips[0].ip.partition("/")[0] if vips else number
+    found.groups.append(FoundGroup(place, as_name(f"vip-{suffix}"), settings))
 
 
 def _network(text: str) -> Cidr:

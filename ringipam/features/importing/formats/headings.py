@@ -56,16 +56,24 @@ class Headings:
         is_labelled = bool(colon) and role_of(label) == "prefix"
         with suppress(RequestError):
             if (match := CIDR.search(text)) and is_network(*(named := parse_interface(match[0].replace(" ", "")))):
-                before, after = text[: match.start()].removeprefix(label * is_labelled), text[match.end() :]
-                self._start, self._mask = str(subnet := enclosing(*named)), ""
-                self._found.add_subnet(Subnet(place, subnet, _description(before if colon else before + after)))
+                before = text[: match.start()]
+                after = text[match.end() :]
+                if is_labelled:
+                    before = before.removeprefix(label)
+                subnet = enclosing(*named)
+                self._start = str(subnet)
+                self._mask = ""
+                about = before if colon else (before + after)
+                self._found.add_subnet(Subnet(place, subnet, _description(about)))
                 if colon and _description(after):  # in a title block, a key can follow
                     self._found.skip(place, SKIPPED)
                 return before + after
-            if is_labelled and (cells := [one for one in re.split(r"[\s/()]+", value) if one]):
+            if is_labelled and (cells := [cell for cell in re.split(r"[\s/()]+", value) if cell]):
                 prefix_len, _ = prefix_of(cells)
                 if start := next(filter(is_start, cells), ""):
-                    self._start, self._mask = start, "" if self._start else self._mask
+                    if self._start:
+                        self._mask = ""
+                    self._start = start
                 self._mask = str(prefix_len or self._mask)
                 if subnet_ := prefix_of(list(filter(None, (self._start, self._mask))))[1]:
                     self._found.add_subnet(Subnet(place, subnet_))

@@ -21,8 +21,10 @@ from ringipam.model.attachment import INTERFACE
 from ringipam.model.lease import CONTAINER, Lease
 from ringipam.model.text import read_text
 
-LOCK, LAST = "lock", "last_reserved_ip"
-LOCK_TRIES, LOCK_PAUSE_S = 200, 0.05
+LOCK = "lock"
+LAST = "last_reserved_ip"
+LOCK_TRIES = 200
+LOCK_PAUSE_S = 0.05
 NETWORK_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 """As the CNI specification has it."""
 RESERVED = "ringipam:reserved"
@@ -32,7 +34,7 @@ RESERVED = "ringipam:reserved"
 def read(directory: Path, found: Found) -> None:
     """Read the directory of one network, or that of all. Raises RequestError."""
     try:
-        candidates = (directory.resolve(), *sorted(one for one in directory.iterdir() if one.is_dir()))
+        candidates = (directory.resolve(), *sorted(path for path in directory.iterdir() if path.is_dir()))
         networks = list(filter(_is_network, candidates))
         if not networks:
             raise RequestError(f"{directory} is not host-local's directory, which usually is /var/lib/cni/networks")
@@ -53,7 +55,7 @@ def _read_network(network: Path, running: Running, found: Found) -> None:
     for path in sorted(network.iterdir()):
         if path.name != LOCK and not path.name.startswith(LAST):
             found.attempt(str(path), _read_address, path, sets, running, found)
-    subnets = {enclosing(one.address, one.prefix_len) for one in found.entries[before:] if one.prefix_len}
+    subnets = {enclosing(entry.address, entry.prefix_len) for entry in found.entries[before:] if entry.prefix_len}
     for subnet in sorted(subnets, key=lambda subnet: subnet.start):
         text = f'if the configuration of {subnet} names no gateway, add "gateway": "{address_text(subnet.start + 1)}"'
         found.note(str(network), f"{text} when you switch it to ringipam")
@@ -93,7 +95,8 @@ def write(
             (directory / name).mkdir(parents=True, exist_ok=True)
             with _locked(directory / name, "a"):
                 for at, lease in sorted(addresses.items()):
-                    path, holder = directory / name / address_text(at), lease.id if lease else RESERVED
+                    path = directory / name / address_text(at)
+                    holder = lease.id if lease else RESERVED
                     content = (f"{holder}\r\n{lease.labels.get(INTERFACE, '')}" if lease else holder).encode()
                     before = path.read_bytes() if path.exists() else b""
                     if before != content:

@@ -40,9 +40,11 @@ def read_lines(text: str, name: str, seen: set[int], found: Found) -> str:
     """Add the addresses that were not `seen` before. Returns the place of the first that has several names."""
     aliased = ""
     for place, content, comment in _lines(text, name):
-        before, words = len(found.entries), content.split()
+        before = len(found.entries)
+        words = content.split()
         found.attempt(place, _read_line, place, words, comment, seen, found)
-        aliased = aliased or (place if words[2:] and len(found.entries) > before else "")
+        if not aliased and words[2:] and len(found.entries) > before:
+            aliased = place
     return aliased
 
 

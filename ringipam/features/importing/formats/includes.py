@@ -17,17 +17,23 @@ FILES_MAX = 10_000
 DEPTH_MAX = 10
 
 
+def _any_name(name: str) -> bool:
+    return True
+
+
 class Includes:
     def __init__(self, name: str, text: str, found: Found, choices: Choices) -> None:
-        self._found, self._choices = found, choices
+        self._found = found
+        self._choices = choices
         self._open = [Path(name).resolve()]
         """The file that is being read, after those that include it."""
-        self._count, self._size = 0, len(text)
+        self._count = 0
+        self._size = len(text)
         self._copies: dict[Path, str] = {}
         """A file that stands in for a missing one → the path of the missing one."""
 
     def read(
-        self, place: str, written: str, wanted: Callable[[str], bool] = bool, *, is_needed: bool = True
+        self, place: str, written: str, wanted: Callable[[str], bool] = _any_name, *, is_needed: bool = True
     ) -> Iterator[tuple[str, str]]:
         """Yield the text and the name of each file that a path, a pattern or a directory stands for.
 
@@ -41,9 +47,8 @@ class Includes:
             return
         try:
             paths, is_copy = _files(Path(place.rpartition(":")[0]).parent, written, wanted)
-            for path in paths if is_copy else ():
-                if self._copies.setdefault(path, written) != written:
-                    raise FileNotFoundError(f"this host has no such file, and {path} was read for {self._copies[path]}")
+            if is_copy:
+                self._note_copies(paths, written)
         except (OSError, ValueError) as error:
             say(place, f"cannot read {written}: {getattr(error, 'strerror', None) or error}")
             return
@@ -60,11 +65,18 @@ class Includes:
             yield text, str(path)
             self._open.pop()
 
+    def _note_copies(self, paths: list[Path], written: str) -> None:
+        """Raises FileNotFoundError if one of these files stands in for another missing one already."""
+        for path in paths:
+            if self._copies.setdefault(path, written) != written:
+                raise FileNotFoundError(f"this host has no such file, and {path} was read for {self._copies[path]}")
+
     def _text(self, place: str, path: Path) -> str:
         if path.resolve() in self._open:
             raise RequestError(f"{path} includes itself")
         text = read_text(path)
-        self._count, self._size = self._count + 1, self._size + len(text)
+        self._count += 1
+        self._size += len(text)
         if self._count > FILES_MAX or self._size > FILE_SIZE_MAX or len(self._open) > DEPTH_MAX:
             limits = f"{FILES_MAX:,} files, {FILE_SIZE_MAX >> 20} MB or {DEPTH_MAX} levels"
             raise TooLargeError(f"{place}: more than {limits} are included: import the files one by one")
@@ -76,15 +88,17 @@ def _files(directory: Path, written: str, wanted: Callable[[str], bool]) -> tupl
     parts = Path(written).parts
     is_pattern = any(sign in written for sign in "*?[")
     # Without its own directory, `conf.d/*.conf` would match the including file and its neighbours.
-    copies = (Path(*parts[at:]) for at in range(1, len(parts) - is_pattern))
+    end = len(parts) - 1 if is_pattern else len(parts)
+    copies = (Path(*parts[at:]) for at in range(1, end))
     for relative in (Path(written), *copies):
-        path, is_copy = directory / relative, relative != Path(written)
+        path = directory / relative
+        is_copy = relative != Path(written)
         if is_pattern:
-            matches = sorted(directory / one for one in glob.glob(str(relative), root_dir=directory))
+            matches = sorted(directory / match for match in glob.glob(str(relative), root_dir=directory))
             if matches or path.parent.is_dir():
                 return list(filter(Path.is_file, matches)), is_copy
         elif path.is_dir():
-            return sorted(one for one in path.iterdir() if one.is_file() and wanted(one.name)), is_copy
+            return sorted(file for file in path.iterdir() if file.is_file() and wanted(file.name)), is_copy
         elif path.is_file():
             return [path], is_copy
     raise FileNotFoundError(f"this host has no such file. If it is another host's, copy it into {directory.resolve()}")

@@ -68,10 +68,9 @@ class _Object(Struct, rename="kebab"):
 
     @property
     def description(self) -> str:
-        texts = (
-            self.comment,
-            *((self.user_context.comment, self.user_context.description) if self.user_context else ()),
-        )
+        texts = [self.comment]
+        if self.user_context:
+            texts += [self.user_context.comment, self.user_context.description]
         return next((text for text in texts if text and isinstance(text, str)), "")
 
 
@@ -101,7 +100,8 @@ class _Plain:
         self._lines = 1
         self._origins: list[tuple[int, str, int]] = []
         """From this line on, the text is that of this file, from this line on."""
-        self._last, self._has_comma = "[", False
+        self._last = "["
+        self._has_comma = False
 
     def add(self, text: str, name: str) -> None:
         line = 1
@@ -120,7 +120,8 @@ class _Plain:
                 self._add_token(token, f"{name}:{line}")
             if count := token.count("\n"):
                 self._parts.append("\n" * count)
-                line, self._lines = line + count, self._lines + count
+                line += count
+                self._lines += count
 
     def _begin(self, name: str, line: int) -> None:
         self._parts.append("\n")
@@ -130,8 +131,12 @@ class _Plain:
     def _add_token(self, token: str, place: str) -> None:
         if token not in ("]", "}") and (self._last == "{" or (self._has_comma and self._last != "[")):
             self._parts.append(",")
-        self._parts.append(f'{{"{PLACE}":{json.dumps(place)}' if token == "{" else f" {_as_json(token)}")
-        self._last, self._has_comma = token, False
+        if token == "{":
+            self._parts.append(f'{{"{PLACE}":{json.dumps(place)}')
+        else:
+            self._parts.append(f" {_as_json(token)}")
+        self._last = token
+        self._has_comma = False
 
     def parse(self) -> Any:
         text = "".join(self._parts)
@@ -170,8 +175,8 @@ class _Reader:
     def read(self, value: Any, place: str, gateway: str = "") -> None:
         """Read an object or a list of them. A subnet has the `gateway` of its shared network, unless it names one."""
         if isinstance(value, list):
-            for one in value:
-                self.read(one, place, gateway)
+            for element in value:
+                self.read(element, place, gateway)
         elif isinstance(value, dict):
             place = str(value.get(PLACE, place))
             before = len(self._found.routers)
@@ -188,26 +193,28 @@ class _Reader:
     def _read_object(self, value: dict[str, Any], place: str, gateway: str) -> None:
         found = self._found
         try:
-            one = convert(value, _Object)
+            settings = convert(value, _Object)
         except ValidationError as error:
             raise RequestError(f"this is not what Kea reads: {error}") from None
-        routers = [router for option in one.option_data for router in self._routers(option)]
+        routers = [router for option in settings.option_data for router in self._routers(option)]
         found.routers += [(place, router) for router in routers]
-        if one.subnet:
-            subnet = enclosing(*parse_interface(one.subnet))
+        if settings.subnet:
+            subnet = enclosing(*parse_interface(settings.subnet))
             inherited = gateway if gateway and parse_address(gateway) in subnet.range else ""
-            found.subnets.append(Subnet(place, subnet, one.description, next(map(address_text, routers), inherited)))
-        for pool in (*one.pools, *one.pd_pools):
+            found.subnets.append(
+                Subnet(place, subnet, settings.description, next(map(address_text, routers), inherited))
+            )
+        for pool in (*settings.pools, *settings.pd_pools):
             found.note(str(pool[PLACE]), DYNAMIC.format(f"{pool.get('pool') or pool.get('prefix')!s:.100}"))
             self._read_object({"option-data": pool.get("option-data", [])}, str(pool[PLACE]), "")
-        for prefix in one.prefixes:
+        for prefix in settings.prefixes:
             found.note(place, f"{prefix} is not taken over: make it a pool with `managed = false`")
-        texts = [text for text in (one.ip_address, *one.ip_addresses) if text]
-        if not texts and not one.prefixes and any(key in value for key in IDENTIFIERS):
+        texts = [text for text in (settings.ip_address, *settings.ip_addresses) if text]
+        if not texts and not settings.prefixes and any(key in value for key in IDENTIFIERS):
             found.note(place, "the reservation has no address")
-        mac = check_mac(one.hw_address.removeprefix("0x")) if one.hw_address and texts else ""
+        mac = check_mac(settings.hw_address.removeprefix("0x")) if settings.hw_address and texts else ""
         for address in list(map(parse_address, texts)):
-            found.add(Entry(place, address, None, one.hostname.rstrip("."), mac, one.description))
+            found.add(Entry(place, address, None, settings.hostname.rstrip("."), mac, settings.description))
 
     def _routers(self, option: _Option) -> list[int]:
         if option.space != "dhcp4" or (option.name != "routers" and option.code != 3):
@@ -218,4 +225,4 @@ class _Reader:
         digits = "".join(part.zfill(2) for part in re.split("[: ]", option.data.removeprefix("0x")) if part)
         if not re.fullmatch("([0-9a-fA-F]{8})*", digits):
             raise RequestError("the routers are not addresses in hexadecimal digits")
-        return [parse_address(".".join(map(str, bytes.fromhex(one)))) for one in re.findall(".{8}", digits)]
+        return [parse_address(".".join(map(str, bytes.fromhex(router)))) for router in re.findall(".{8}", digits)]

@@ -24,15 +24,16 @@ def has_table(text: str) -> bool:
 
 def title_lines(text: str) -> frozenset[int]:
     """Return the first lines of tables that have dashes below them. Dashes further down only separate rows."""
-    found, count = set(), 0
+    titles = set()
+    count = 0
     for number, line in enumerate(io.StringIO(text), 1):
         if "|" not in line:
             count = 0
         elif not DASHES.match(line):
             count += 1
         elif count == 1:
-            found.add(number - 1)
-    return frozenset(found)
+            titles.add(number - 1)
+    return frozenset(titles)
 
 
 def rows(text: str) -> Iterator[tuple[int, list[str]]]:
@@ -52,6 +53,8 @@ def rows(text: str) -> Iterator[tuple[int, list[str]]]:
 
 
 def _plain(cell: str) -> str:
-    for markup, instead in MARKUP if re.search(r"[<\[*`_\\]", cell) else ():
+    if not re.search(r"[<\[*`_\\]", cell):
+        return cell
+    for markup, instead in MARKUP:
         cell = markup.sub(instead, cell)
     return cell

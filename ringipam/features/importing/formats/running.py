@@ -39,18 +39,18 @@ class Running:
         paths: dict[str, list[Path]] = {}
         for path in (*NAMED.glob("*"), *(process / "ns/net" for process in process_directories())):
             paths.setdefault(_identity(path), []).append(path)
-        for namespace, found in paths.items():
+        for namespace, same in paths.items():
             if namespace not in ("", own):
-                named = [str(path) for path in found if path.parent == NAMED]
+                named = [str(path) for path in same if path.parent == NAMED]
                 with suppress(OSError):  # it has ended
-                    for address, interface, prefix_len in inside(found[0], _addresses):
+                    for address, interface, prefix_len in inside(same[0], _addresses):
                         sighting = Sighting(namespace, named[0] if len(named) == 1 else "", interface, prefix_len)
                         self._seen.setdefault(address, []).append(sighting)
 
     def at(self, address: int) -> Sighting | None:
         """Return where an address is, unless it is nowhere or in several namespaces."""
-        found = self._seen.get(address, [])
-        return found[0] if len(found) == 1 else None
+        sightings = self._seen.get(address, [])
+        return sightings[0] if len(sightings) == 1 else None
 
     def has(self, address: int) -> bool:
         return address in self._seen
@@ -77,5 +77,5 @@ def _identity(path: Path) -> str:
 def _addresses() -> list[tuple[int, str, int]]:
     names = dict(socket.if_nameindex())
     with Netlink() as netlink:
-        present = [one.interface for one in present_addresses(netlink)]
+        present = [assigned.interface for assigned in present_addresses(netlink)]
     return [(address, names.get(device, ""), prefix_len) for device, address, prefix_len in present]

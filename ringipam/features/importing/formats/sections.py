@@ -65,7 +65,8 @@ def _sections(sheet: Sheet, named: Collection[str]) -> Iterator[tuple[Row, list[
         has_address = any(map(ADDRESS.search, cells))
         if has_address and number in sheet.title_lines:  # Markdown needs a first row, even without titles
             yield titles, body
-            titles, body = (0, []), []
+            titles = (0, [])
+            body = []
         if not has_address and (
             _begins_table(row, sheet.rows[at + 1 : at + 4], named)
             or number in sheet.title_lines
@@ -73,7 +74,8 @@ def _sections(sheet: Sheet, named: Collection[str]) -> Iterator[tuple[Row, list[
             or (_is_wide(row) and not (has_data or titles[1] or _has_colon(cells)))
         ):
             yield titles, body
-            titles, body = row, []
+            titles = row
+            body = []
         elif _has_colon(cells) and (_is_label(cells) if has_address else not titles[1]):
             body += _as_headings(row)
         else:
@@ -97,7 +99,10 @@ def _begins_table(row: Row, below: list[Row], named: Collection[str]) -> bool:
         return True
     columns = _of_addresses(cells)
     return any(
-        ADDRESS.search(one[at]) or one[at].lstrip("/").isdecimal() for _, one in below for at in columns if one[at:]
+        ADDRESS.search(lower[at]) or lower[at].lstrip("/").isdecimal()
+        for _, lower in below
+        for at in columns
+        if lower[at:]
     )
 
 

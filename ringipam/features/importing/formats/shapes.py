@@ -14,7 +14,8 @@ SETTING = re.compile(r"\s*(export )?[\w.\"-]+\s*=|\[[^]]*\]+$")
 def shape_of(text: str) -> str:
     """Return what a text is, if it is no table; otherwise ""."""
     comments = COMMENTS.match(text[:100_000])
-    head = text[comments.end() if comments else 0 :][:100_000]
+    start = comments.end() if comments else 0
+    head = text[start:][:100_000]
     lines = [line.rstrip() for line in head.split("\n") if line.strip() and not re.match(r"\s*(#|//|;)", line)]
     if re.match(rf'([\[{{]{COMMENTS.pattern})++["}}\]]', head, re.DOTALL):
         return "JSON"

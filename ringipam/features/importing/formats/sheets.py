@@ -20,7 +20,8 @@ from ringipam.features.importing.formats import markdown
 from ringipam.features.importing.found import ROWS_MAX, TooLargeError
 from ringipam.model.text import typed
 
-ZIP, OLE = b"PK\x03\x04", bytes.fromhex("d0cf11e0")
+ZIP = b"PK\x03\x04"
+OLE = bytes.fromhex("d0cf11e0")
 UNPACKED_MAX = 128 << 20
 RATIO_MAX = 100
 """Sheets shrink to about a tenth."""
@@ -57,7 +58,9 @@ def of_text(text: str, name: str) -> Sheet:
     told = re.match(r'"?sep=(.)"?\n', text)  # Excel's hint
     separator = told[1] if told else _separator(text)
     rows = _separated(text, separator, name) if separator else _aligned(text)
-    return Sheet(f"{name}:", _kept(islice(rows, 1 if told else 0, None), name))
+    if told:
+        rows = islice(rows, 1, None)
+    return Sheet(f"{name}:", _kept(rows, name))
 
 
 def _separator(text: str) -> str:
@@ -96,20 +99,23 @@ def _has_rows(cell: str, separator: str, width: int) -> bool:
 
 def _aligned(text: str) -> Iterator[Row]:
     """An empty cell shows only by the position of the next one, so short lines are compared with a full one."""
-    cell = re.compile(r'"[^"]*"(?!\S)|\S+' + (r"(?: \S+)*" if re.search(r"\S  +\S", text[:100_000]) else ""))
+    further_words = r"(?: \S+)*" if re.search(r"\S  +\S", text[:100_000]) else ""
+    cell = re.compile(r'"[^"]*"(?!\S)|\S+' + further_words)
     head = (line for line in islice(io.StringIO(text), SAMPLED) if not line.startswith("#"))
-    full = max(([one.start() for one in cell.finditer(line.expandtabs())] for line in head), key=len, default=[])
+    full = max(([match.start() for match in cell.finditer(line.expandtabs())] for line in head), key=len, default=[])
     for number, line in enumerate(io.StringIO(text), 1):
-        cells, wide = cell.findall(line), line.expandtabs().rstrip()
-        if 1 < len(cells) < len(full) and {one.start() for one in cell.finditer(wide)} <= set(full):
+        cells = cell.findall(line)
+        wide = line.expandtabs().rstrip()
+        if 1 < len(cells) < len(full) and {match.start() for match in cell.finditer(wide)} <= set(full):
             cuts = [0, *(at for at in full[1:] if at < len(wide)), len(wide)]
             if all(wide[at - 1] == " " for at in cuts[1:-1]):
                 cells = [wide[start:end].strip() for start, end in pairwise(cuts)]
-        yield number, [one.strip('"') for one in cells]
+        yield number, [content.strip('"') for content in cells]
 
 
 def _kept(rows: Iterable[Row], name: str) -> list[Row]:
-    kept, count = [], 0
+    kept = []
+    count = 0
     for number, cells in tqdm(rows, desc="reading", unit=" rows", disable=None, leave=False, delay=0.5):
         row = [typed(cell) for cell in cells[:COLUMNS_MAX]]
         while row and not row[-1]:

@@ -65,7 +65,10 @@ def read(sheets: Iterable[Sheet], found: Found, choices: Choices) -> None:
 
 class _Reader:
     def __init__(self, columns: Columns, found: Found, choices: Choices) -> None:
-        self.table, self._columns, self._found, self._choices = columns.table, columns, found, choices
+        self.table = columns.table
+        self._columns = columns
+        self._found = found
+        self._choices = choices
         self._is_of_addresses = any(columns.roles.get(role) for role in ("address", "prefix", "gateway"))
         self._has_names = False
         self._frees = [at for at in columns.about_holder if FREE.fullmatch(columns.title(at))]
@@ -107,7 +110,9 @@ class _Reader:
 
     def read(self, *, has_names: bool) -> None:
         """Read all rows. `has_names` says whether any table of the file names the holders of its addresses."""
-        table, found, headings = self.table, self._found, Headings(self._found)
+        table = self.table
+        found = self._found
+        headings = Headings(found)
         self._has_names = has_names
         for title in filter(SPOILT.fullmatch, self._columns.cells("address", table.titles)):
             found.problem(
@@ -142,11 +147,14 @@ class _Reader:
     def _read_row(self, place: str, row: list[str]) -> None:
         cells, found = self._columns.cells, self._found
         texts = [text for cell in cells("address", row) for text in _several(cell)]
-        names, note = cells("name", row), "; ".join(cells("note", row))
+        names = cells("name", row)
+        note = "; ".join(cells("note", row))
         if names[1:]:
             found.skip(place, "only the first name of a row is taken over")
         name = "".join(names[:1])
-        name, note = ("", note or name) if UNKNOWN.fullmatch(name) else (name, note)
+        if UNKNOWN.fullmatch(name):
+            note = note or name
+            name = ""
         about = "; ".join(filter(None, (name, note)))
         prefix_len, subnet = prefix_of(cells("prefix", row))
         gateway, of_gateway = self._read_gateway(place, row, prefix_len)
@@ -177,12 +185,13 @@ class _Reader:
     def _read_gateway(self, place: str, row: list[str], prefix_len: int | None) -> tuple[str, Cidr | None]:
         """Return the gateway of a row, and its subnet if a prefix length tells that."""
         cells = (text for cell in self._columns.cells("gateway", row) for text in _several(cell))
-        routers = [parse_host(one.partition("%")[0]) for one in cells if ADDRESS.match(one)]
+        routers = [parse_host(text.partition("%")[0]) for text in cells if ADDRESS.match(text)]
         self._found.routers += [(place, router) for router, _ in routers]
         for router, own_len in routers:
             if not to_address(router).is_link_local:
                 length = own_len or prefix_len or 0
-                return address_text(router), enclosing(router, length) if 0 < length < Cidr(router, 0).bits else None
+                subnet = enclosing(router, length) if 0 < length < Cidr(router, 0).bits else None
+                return address_text(router), subnet
         return "", None
 
     def _is_free(self, row: list[str], name: str, note: str, mac: str) -> bool | None:
@@ -240,12 +249,13 @@ class _Reader:
         """Read a subnet without a prefix length. Returns whether the row has one."""
         start = next(filter(is_start, self._columns.cells("prefix", row)), "")
         if start:
-            first, columns = parse_address(start), self._columns
+            first = parse_address(start)
+            columns = self._columns
             lasts = (
                 at for at in columns.roles.get("service", ()) if at < len(row) and "cast" in columns.title(at).lower()
             )
             sizes = (parse_host(row[at])[0] + 1 - first for at in lasts if is_host(row[at]))
-            size = next((one for one in sizes if one > 2 and one.bit_count() == 1 and first % one == 0), 0)
+            size = next((count for count in sizes if count > 2 and count.bit_count() == 1 and first % count == 0), 0)
             length = 33 - size.bit_length() if size else None
             self._found.wants_pools = True
             self._found.spans.append(Span(place, first, first, length, about, gateway))
@@ -256,7 +266,9 @@ def _several(cell: str) -> list[str]:
     """Return the addresses of a cell, without remarks in parentheses. "DHCP" is none."""
     cell = without_remark(cell)
     parts = [part for part in re.split(r"[\s,;]+", cell) if part]
-    return parts if parts[1:] and all(map(ADDRESS.match, parts)) else [] if is_word(cell) else [cell]
+    if parts[1:] and all(map(ADDRESS.match, parts)):
+        return parts
+    return [] if is_word(cell) else [cell]
 
 
 def _parse_range(text: str) -> tuple[int, int, int | None]:
@@ -277,5 +289,6 @@ def _length(address: int, own: int | None, of_row: int | None, subnet: Cidr | No
     if subnet is not None and address not in subnet.range:
         raise RequestError(f"{address_text(address)} does not lie inside {subnet}")
     if own not in (None, of_row) or (is_ipv4 and of_row > 32) or (of_row == 0 and own is None):
-        raise RequestError(f"the prefix length {of_row} does not fit {address_text(address)}{f'/{own}' if own else ''}")
+        shown = f"{address_text(address)}/{own}" if own else address_text(address)
+        raise RequestError(f"the prefix length {of_row} does not fit {shown}")
     return of_row

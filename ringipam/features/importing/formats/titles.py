@@ -52,11 +52,11 @@ def meanings_of(title: str) -> Mapping[str, str]:
     """Return the roles that a title can tell, each with its key. "Hostname / IP" has one for each part."""
     if SECRET.search(re.sub(r"(?<=[a-z])(?=[A-Z])|_", " ", title[:200])):
         return {"aside": key_of(title)}
-    found: dict[str, str] = {}
+    meanings: dict[str, str] = {}
     for key in filter(None, map(key_of, (title, *SEVERAL.split(title[:200].casefold())))):
-        if role := next((role for role, one in TITLES.items() if re.fullmatch(one, key)), ""):
-            found.setdefault(role, key)
-    return found
+        if role := next((role for role, pattern in TITLES.items() if re.fullmatch(pattern, key)), ""):
+            meanings.setdefault(role, key)
+    return meanings
 
 
 def role_of(title: str) -> str:
