@@ -76,7 +76,8 @@ def _watching(options: Namespace) -> Callable[[], bool]:
 
 
 def _add(options: Namespace) -> None:
-    daemon, has_changed = client(options), _watching(options)
+    daemon = client(options)
+    has_changed = _watching(options)
     former = {lease.mac for lease in with_helpers(daemon.lookup(f"machine:{options.machine}"))}
     daemon.add_machine(options.machine, options.mac, options.description)
     print_change(options, {}, has_changed())
@@ -103,13 +104,15 @@ def _remove(options: Namespace) -> None:
     print_change(options, {}, True)
 
 
-def _list(found: dict[str, Any]) -> None:
+def _list(report: dict[str, Any]) -> None:
     """One line for each interface."""
     rows = []
-    for one in found["machines"]:
-        first, *others = one.get("interfaces") or [one]  # daemons of earlier releases do not tell them apart
-        notes = " ".join(one["floating"]), one.get("description", "")
-        rows.append((one["machine"], first["mac"], " ".join(first["addresses"]), *notes))
-        rows += [(one["machine"], other["mac"], " ".join(other["addresses"]), "", "") for other in others]
+    for machine in report["machines"]:
+        first, *others = machine.get("interfaces") or [machine]  # daemons of earlier releases do not tell them apart
+        notes = " ".join(machine["floating"]), machine.get("description", "")
+        rows.append((machine["machine"], first["mac"], " ".join(first["addresses"]), *notes))
+        rows += [
+            (machine["machine"], interface["mac"], " ".join(interface["addresses"]), "", "") for interface in others
+        ]
     titles = "MACHINE", "MAC", "ADDRESSES", "ALSO USES", "DESCRIPTION"
     print_rows(titles, rows, "no machines: `ringipam machine add` adds one", optional=1)

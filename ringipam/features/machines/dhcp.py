@@ -5,7 +5,7 @@ Other hosts wait for that before they answer a user, and before an address can g
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -74,15 +74,18 @@ class Dhcp(LastingHooks):
         return {ServeDhcp: self._serve}
 
     def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
-        """Call `on_result` with "" once the server of this host offers these addresses as it should, or with the reason
-        why it does not. Without a server that is at once."""
+        """Call `on_result` with "" once the server of this host offers these addresses as it should.
+
+        If it does not, `on_result` gets the reason. Without a server, it is called at once.
+        """
         mine = self.shared.dhcp.get(self.me, ())
-        wanted = frozenset(lease.at for lease in leases if any(lease.at in one.range for one in mine))
+        wanted = frozenset(lease.at for lease in leases if any(lease.at in subnet.range for subnet in mine))
         if not wanted:
             on_result("")
             return
         self._changed |= wanted
-        self._waits.append(wait := _Wait(wanted, on_result))
+        wait = _Wait(wanted, on_result)
+        self._waits.append(wait)
         wait.timer = self.timers.new(partial(self._end, wait, "has a DHCP server that does not answer")).after(WAIT_MS)
         self._answer()
 
@@ -100,7 +103,7 @@ class Dhcp(LastingHooks):
                 "a server must be on the machines' network, as DHCP relays are not supported. If a host there has"
                 " --dhcp, see its `ringipam status`; otherwise launch one with --dhcp own"
             )
-        if any(one.range.covers(subnet.range) for one in self._networks):
+        if any(network.range.covers(subnet.range) for network in self._networks):
             return f"{here} has not begun yet: repeat the request in 15 s, or see `ringipam status` there"
         return (
             f"{here} has --dhcp, but is on no network that contains the whole pool, and DHCP relays are not supported."
@@ -116,10 +119,12 @@ class Dhcp(LastingHooks):
 
     def _serve(self, request: int, verb: ServeDhcp) -> None:
         """Note what the server does, and answer what it should do next."""
-        self._networks, self._has_server = verb.networks, verb.has_server
+        self._networks = verb.networks
+        self._has_server = verb.has_server
         is_settled = 0 < verb.done == self._number and not verb.problems
         if verb.done != self._number or not verb.done:  # one of the two has restarted
-            self._number, self._is_new = verb.done, True
+            self._number = verb.done
+            self._is_new = True
             self._offered.clear()
             for wait in self._waits:
                 wait.number = 0
@@ -135,24 +140,26 @@ class Dhcp(LastingHooks):
         """The pools that this host should serve."""
         if self.history.fenced or self.members.me.standing is not Standing.MEMBER or self.shared.has_former_server:
             return {}
-        found = (
+        wanted = (
             (name, pool)
             for name, pool in sorted(self.pools.all.items())
-            if "dhcp" in pool.announce and any(one.range.covers(pool.subnet.range) for one in self._networks)
+            if "dhcp" in pool.announce and any(network.range.covers(pool.subnet.range) for network in self._networks)
         )
-        return dict(islice(found, DHCP_POOLS_MAX))
+        return dict(islice(wanted, DHCP_POOLS_MAX))
 
     def _allowed(self) -> dict[str, Pool]:
         """The parts of these pools that all members know of. A pool may have got another size since."""
-        told = [one for one in self.shared.dhcp.get(self.me, ()) if one not in self._notice.unknown]
-        found = {}
+        told = [subnet for subnet in self.shared.dhcp.get(self.me, ()) if subnet not in self._notice.unknown]
+        allowed = {}
         for name, pool in self._wanted().items():
-            if any(one.range.covers(pool.subnet.range) for one in told):
-                found[name] = pool
+            if any(subnet.range.covers(pool.subnet.range) for subnet in told):
+                allowed[name] = pool
             else:
-                parts = (one for one in told if pool.subnet.range.covers(one.range))
-                found |= {f"{name} {one}": replace(pool, cidr=str(one)) for one in parts}  # only the values count
-        return found
+                parts = (subnet for subnet in told if pool.subnet.range.covers(subnet.range))
+                allowed |= {
+                    f"{name} {subnet}": replace(pool, cidr=str(subnet)) for subnet in parts
+                }  # only the values count
+        return allowed
 
     def _publish(self, is_settled: bool, has_server: bool) -> None:
         """Tell the others which subnets this host serves: before it begins, and after it has ended.
@@ -165,13 +172,21 @@ class Dhcp(LastingHooks):
             if not is_settled:
                 return
             self._notice.publish(())  # it begins again like a new one
-        told = {str(one) for one in self.shared.dhcp.get(self.me, ())}
+        told = {str(subnet) for subnet in self.shared.dhcp.get(self.me, ())}
         wanted = {str(pool.subnet) for pool in self._wanted().values()}
-        new, others = (wanted - told) | set(map(str, self._notice.unknown)), self.members.others()
+        new = (wanted - told) | set(map(str, self._notice.unknown))
+        others = self.members.others()
         if not self._servers.may_begin_here():
             # What ends now cannot begin again, and a network may only be away for a moment.
             stays = has_server and self.members.me.standing is Standing.MEMBER
             wanted = told if stays else {str(pool.subnet) for pool in self._allowed().values()}
+        self._warn_of_delay(new, others)
+        still = {str(pool.subnet) for pool in self._served.values()} if is_settled else told
+        if (now := wanted | still) != told:
+            self._notice.publish(now)
+
+    def _warn_of_delay(self, new: set[str], others: Iterable[str]) -> None:
+        """Say why the server does not serve the `new` subnets yet, or end that warning."""
         if new and (away := [self.members.title(peer) for peer in others if not self.members.reachable(peer)]):
             self.effects.warn(
                 "dhcp",
@@ -191,9 +206,6 @@ class Dhcp(LastingHooks):
             )
         else:
             self.effects.warnings.pop("dhcp", None)
-        still = {str(pool.subnet) for pool in self._served.values()} if is_settled else told
-        if (now := wanted | still) != told:
-            self._notice.publish(now)
 
     def _unpark(self) -> None:
         self._answer(at_once=True)
@@ -230,7 +242,7 @@ class Dhcp(LastingHooks):
         self._is_new = False
 
     def _begins_soon(self, addresses: frozenset[int]) -> bool:
-        return any(at in one.range for one in self._notice.unknown for at in addresses)
+        return any(at in subnet.range for subnet in self._notice.unknown for at in addresses)
 
     def _changes(self) -> dict[int, str]:
         """Return the addresses for which the server has to change something: address → MAC address, or "" for none."""
@@ -266,7 +278,7 @@ class Dhcp(LastingHooks):
         # If two hosts were asked at the same moment, all servers offer the older one.
         rivals = self._rivals(address, mac)
         settled_s = (self.effects.now + self.effects.behind_ms) // 1000 - RACE_S
-        kept = [one for one in rivals if self._offered.get(one.at) == mac and one.since.timestamp() < settled_s]
+        kept = [lease for lease in rivals if self._offered.get(lease.at) == mac and lease.since.timestamp() < settled_s]
         return mac if address == (kept or rivals)[0].at else ""
 
     def _doubt(self, address: int, mac: str) -> str:
@@ -281,13 +293,15 @@ class Dhcp(LastingHooks):
         if address in self._doubted:
             return f"does not offer {address_text(address)} by DHCP, as {self._doubted[address]}"
         mac = offered_mac(self.register.at(address)) if address not in self._offered else ""
-        rivals = [one.at for one in self._rivals(address, mac)]
+        rivals = [lease.at for lease in self._rivals(address, mac)]
         # The oldest one is not offered yet while it waits for its copies, but it keeps the others out.
         others = [at for at in rivals if at in self._offered] or [at for at in rivals[:1] if at != address]
         return f"already offers {address_text(others[0])} to {mac} by DHCP: release that first" if others else ""
 
     def _rivals(self, address: int, mac: str) -> list[Lease]:
         """The leases that the server could offer an interface in the network of an address, oldest first."""
-        network = next((one for one in self._networks if address in one.range), None)
-        served = (one for one in self.register.of_mac(mac) if self._is_served(one.at) and not self._doubt(one.at, mac))
-        return [one for one in served if network is not None and one.at in network.range]
+        network = next((cidr for cidr in self._networks if address in cidr.range), None)
+        served = (
+            lease for lease in self.register.of_mac(mac) if self._is_served(lease.at) and not self._doubt(lease.at, mac)
+        )
+        return [lease for lease in served if network is not None and lease.at in network.range]

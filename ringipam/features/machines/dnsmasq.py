@@ -91,11 +91,11 @@ class Hosts:
     async def read_again(self, relays: Collection[Relay], lost: Mapping[int, str]) -> bool:
         """Let dnsmasq forget everything but the present entries, and wait until it has. Raises OSError.
 
-        `lost` are the addresses that other interfaces had, with their MAC addresses. Returns whether a dnsmasq was
-        found.
+        `lost` are the addresses that other interfaces had, with their MAC addresses.
+        Returns whether a dnsmasq was found.
         """
-        # In each network, an address that no machine has is offered to an invented interface. That shows that the files
-        # were read.
+        # In each network, an address that no machine has is offered to an invented interface.
+        # That shows that the files were read.
         invented = "02:" + secrets.token_bytes(5).hex(":")
         self._write_all([f"{invented},{address_text(relay.network.start)}\n" for relay in relays])
         if not (readers := find_readers(self.directory)):  # it reads them when it starts
@@ -134,8 +134,8 @@ class Hosts:
         file = self._written([*_lines(self.entries), *more])
         former = self._ours()
         os.link(file, self.directory / f"{OURS}all-{secrets.token_hex(4)}")
-        for each in (file, *former):
-            each.unlink()
+        for path in (file, *former):
+            path.unlink()
         self._files = 1
 
 
@@ -162,7 +162,7 @@ def _lines(entries: Mapping[int, str]) -> Iterator[str]:
 def find_readers(directory: Path) -> list[int]:
     """Return the numbers of the dnsmasq processes that read a directory. Raises OSError."""
     wanted = _description(directory)
-    found = []
+    readers = []
     for process in process_directories():
         with unless_short():  # it has ended
             if (process / "comm").read_bytes() != b"dnsmasq\n":
@@ -174,8 +174,8 @@ def find_readers(directory: Path) -> list[int]:
             except PermissionError:  # that needs the capability CAP_SYS_PTRACE
                 reads, may_read = False, True
             if reads or (may_read and directory.resolve() in _configured_directories(process)):
-                found.append(int(process.name))
-    return found
+                readers.append(int(process.name))
+    return readers
 
 
 def _while_open(fdinfo: Path) -> str:
@@ -194,7 +194,8 @@ def _configured_directories(process: Path) -> set[Path]:
     for name, path in islice(options, OPTIONS_MAX):  # the list grows
         if name != "dhcp-hostsdir":
             with unless_short():
-                for file in Path(path).iterdir() if name in ("conf-dir", "7") else [Path(path)]:
+                files = Path(path).iterdir() if name in ("conf-dir", "7") else [Path(path)]
+                for file in files:
                     with unless_short():
                         options += OPTION.findall(file.read_text(errors="replace"))
     # The file of our own server lies in its directory, and may have been deleted with that.

@@ -97,7 +97,10 @@ class DhcpKeeper:
                 self._relays.popitem()[1].close()
 
     async def _keep(self) -> None:
-        done, problems, has_begun, look_s = 0, dict[int, str](), False, 0.0
+        done = 0
+        problems: dict[int, str] = {}
+        has_begun = False
+        look_s = 0.0
         while True:
             try:
                 if not has_begun:
@@ -112,14 +115,17 @@ class DhcpKeeper:
                     self._host.node, ServeDhcp(tuple(self._relays), done, problems, bool(self._server))
                 )
                 problems = await self._carry_out(answer)
-                done, self._problem = answer.number, next(iter(problems.values()), "")
+                done = answer.number
+                self._problem = next(iter(problems.values()), "")
                 if problems:
                     await self._stop()  # it starts again with the next answer
                 if not (self._server or answer.published):
                     self._note.unlink(missing_ok=True)
                     return
             except (OSError, RingIpamError) as error:
-                done, problems, look_s = 0, {}, 0.0
+                done = 0
+                problems = {}
+                look_s = 0.0
                 if isinstance(error, OSError):
                     self._fail(error.strerror or str(error))
                     await self._stop()
@@ -165,30 +171,32 @@ class DhcpKeeper:
 
     async def _open_relays(self, *, is_needed: bool) -> None:
         """Make the relays follow the addresses of this host. If two cards share a network, prefer one that is up."""
-        found: dict[Cidr, tuple[int, str]] = {}
+        places: dict[Cidr, tuple[int, str]] = {}
         on_card: dict[int, list[int]] = {}
-        server_ids, seen = {}, set()
+        server_ids = {}
+        seen = set()
         netlink = self._host.table.netlink
         present = present_addresses(netlink) if is_needed else []
-        present = [one for one in present if family_of(one.interface.address) == 4]
+        ipv4 = [assigned for assigned in present if family_of(assigned.interface.address) == 4]
         is_up = cache(partial(is_running, netlink))
-        for (device, address, length), _, tag in sorted(present, key=lambda one: not is_up(one.interface.device)):
+        up_first = sorted(ipv4, key=lambda assigned: not is_up(assigned.interface.device))
+        for (device, address, length), _, tag in up_first:
             network = enclosing(address, length)
             on_card.setdefault(device, []).append(address)
             if not tag and length < 31 and not to_address(address).is_loopback and (device, network) not in seen:
                 seen.add((device, network))
                 card = link_name(netlink, device)
-                found.setdefault(network, (address, card))
+                places.setdefault(network, (address, card))
                 server_ids[card] = list(on_card[device])
         for network, relay in list(self._relays.items()):
-            if found.get(network) != (relay.own, relay.device):
+            if places.get(network) != (relay.own, relay.device):
                 self._relays.pop(network).close()
-        for network, place in found.items():
+        for network, (address, card) in places.items():
             if network not in self._relays:
-                relay = Relay(network, *place)
+                relay = Relay(network, address, card)
                 await relay.open()
                 self._relays[network] = relay
-            self._relays[network].server_ids = server_ids[place[1]]
+            self._relays[network].server_ids = server_ids[card]
 
     # ── the answer of the core ───────────────────────────────────────────────────────────────────
 
@@ -210,7 +218,8 @@ class DhcpKeeper:
         elif new:
             self._hosts.add(new)
         if self._server == DHCP_OWN:
-            await self._configure(_config(pools, served, self._hosts.directory, self._leases) if served else "")
+            config = _config(pools, served, self._hosts.directory, self._leases) if served else ""
+            await self._configure(config)
         elif served and not answer.check and not find_readers(self._hosts.directory):
             raise OSError(0, f"no dnsmasq reads {self._hosts.directory}: see docs/machines.md")
         return await self._check({at: mac for at, mac in answer.check.items() if mac})
@@ -276,7 +285,9 @@ class DhcpKeeper:
                         self._said = line.split(": ", 1)[-1]  # without the process id, which differs with each attempt
 
     async def _stop(self) -> None:
-        process, self._process, self._config = self._process, None, ""
+        process = self._process
+        self._process = None
+        self._config = ""
         if process is not None:
             process.kill()  # it may hang, and has nothing to save
             with trio.CancelScope(shield=True):
@@ -312,7 +323,7 @@ def _config(pools: Mapping[str, Pool], served: list[Relay], directory: Path, lea
         lines.append(f"dhcp-range=set:net{number},{whole.network_address},static,{whole.netmask},{DHCP_LEASE_S}")
         within = _pools_in(relay.network, pools)
         routers = [pool.gateway for pool in within if pool.gateway][:1]
-        servers = list(dict.fromkeys(one for pool in within for one in pool.dns))
+        servers = list(dict.fromkeys(server for pool in within for server in pool.dns))
         for option, addresses in (("router", routers), ("dns-server", servers)):
             if addresses:
                 lines.append(f"dhcp-option=tag:net{number},option:{option},{','.join(addresses)}")

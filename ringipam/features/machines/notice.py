@@ -53,10 +53,13 @@ class Notice(Part):
 
     def publish(self, subnets: Iterable[str]) -> None:
         """Tell the others that this host serves just these subnets."""
-        known = [one for one in self.shared.dhcp.get(self.me, ()) if one not in self.unknown]
+        known = [subnet for subnet in self.shared.dhcp.get(self.me, ()) if subnet not in self.unknown]
         self.shared.change({self._document: _content(subnets)})
-        new = (one for one in self.shared.dhcp[self.me] if not any(other.range.covers(one.range) for other in known))
-        self._informed, self._salts, self._equal = set(), {}, set()
+        served = self.shared.dhcp[self.me]
+        new = (subnet for subnet in served if not any(old.range.covers(subnet.range) for old in known))
+        self._informed = set()
+        self._salts = {}
+        self._equal = set()
         self._store(set(new) if self.members.others() else set())
         self._ask()
 
@@ -88,9 +91,9 @@ class Notice(Part):
 
     def _compare(self, peer: str) -> None:
         salt = self.rng.bits64().to_bytes(8, "big")
-        earlier = [one for one, asked in self._salts.items() if asked == peer]
-        for one in earlier[:-OPEN_MAX]:
-            del self._salts[one]
+        earlier = [old_salt for old_salt, asked in self._salts.items() if asked == peer]
+        for old_salt in earlier[:-OPEN_MAX]:
+            del self._salts[old_salt]
         self._salts[salt] = peer
         self.effects.send(peer, compare_register(self.register, salt))
 

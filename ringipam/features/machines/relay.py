@@ -13,13 +13,17 @@ from ringipam.kernel.netlink import pack_address
 from ringipam.model.address import Cidr, address_text
 
 SERVER_PORT = 67
-DISCOVER, RELEASE = 1, 7
-REQUEST, REPLY = 1, 2
+DISCOVER = 1
+RELEASE = 7
+REQUEST = 1
+REPLY = 2
 HEAD = struct.Struct("!BBBB4sHH4s4s4s4s16s192x4s")
 """Operation, kind and length of the MAC address, hops, number, seconds, flags, four IP addresses (the client's, the
 offered one, the next server's, the relay's), the MAC address, and the mark before the options."""
 MARK = bytes.fromhex("63825363")
-MESSAGE_TYPE, SERVER, END = 53, 54, 255
+MESSAGE_TYPE = 53
+SERVER = 54
+END = 255
 ETHERNET = 1
 NONE = bytes(4)
 UDP_HEAD = 8
@@ -56,20 +60,22 @@ class Relay:
     async def offers(self, macs: Iterable[str], timeout_s: float) -> Mapping[str, str]:
         """Return the address that each interface would get, without those that get none in time."""
         asked = {os.urandom(4): mac for mac in macs}
-        found: dict[str, str] = {}
+        offered: dict[str, str] = {}
         for number, mac in asked.items():
             self._send(DISCOVER, mac, number=number, relay=self._own)
         with trio.move_on_after(timeout_s):
-            while len(found) < len(asked):
+            while len(offered) < len(asked):
                 packet = await self._in.recv(2048)
                 packet = packet[(packet[0] & 15) * 4 + UDP_HEAD :]
                 if len(packet) >= HEAD.size and packet[0] == REPLY and packet[4:8] in asked:
-                    found[asked[packet[4:8]]] = socket.inet_ntoa(packet[16:20])
-        return found
+                    offered[asked[packet[4:8]]] = socket.inet_ntoa(packet[16:20])
+        return offered
 
     def release(self, address: int, mac: str) -> None:
         """End the lease of an interface, which no longer gets this address, if that is in this network."""
-        for server in self.server_ids if address in self.network.range else ():
+        if address not in self.network.range:
+            return
+        for server in self.server_ids:
             options = bytes([SERVER, 4]) + pack_address(server)
             self._send(RELEASE, mac, client=pack_address(address), options=options)
 

@@ -106,7 +106,7 @@ class Machines(Part):
         is_choice = len(self._servers.hardware(verb.name)) > 1  # to undo it would choose the hardware that is off (S30)
         is_change = former is not None and former.mac != verb.mac
         held = self.register.of(machine_id(verb.name))
-        leases = [one for one in held if is_change or (is_choice and one.mac != verb.mac)]
+        leases = [lease for lease in held if is_change or (is_choice and lease.mac != verb.mac)]
         self._lasting.check_servers(leases)
         if is_change and not held and self._lasting.obstacle() == NOT_COMPARED:  # unknown leases would not change
             raise NotReadyError(NOT_COMPARED)
@@ -119,13 +119,21 @@ class Machines(Part):
         if leases and former is not None and len(had) == 1 and not is_choice:
             before = replace(former, mac=min(had), old_macs=())  # the document can be that of a request that fails too
             _check_size(verb.name, before)
-        if is_stored := is_choice or not (machine.old_macs and machine == former):
+        is_stored = is_choice or not (machine.old_macs and machine == former)
+        if is_stored:
             self._store(verb.name, machine)
         if not leases:
-            for lease in (one for one in held if one.at in self.register.only_here):
-                self._lasting.note(lease, NO_LABELS, self.effects.now + CHANGE_MS, lambda _: None)
+            for lease in held:
+                if lease.at in self.register.only_here:
+                    self._lasting.note(lease, NO_LABELS, self.effects.now + CHANGE_MS, lambda _: None)
             self._await_leases(request, verb, self.effects.now + CHANGE_MS, is_stored)
             return
+        self._change_leases(request, verb, leases, machine, before)
+
+    def _change_leases(
+        self, request: int, verb: PutMachine, leases: Sequence[Lease], machine: Machine, before: Machine | None
+    ) -> None:
+        """Give the leases the MAC address of `machine`, and answer. After a failure, go back to `before` if given."""
 
         def done(error: RingIpamError | None) -> None:
             self._changing.discard(verb.name)
@@ -150,7 +158,7 @@ class Machines(Part):
         leases = self._lasting.of(machine_id(verb.name))
         if self._is_overtaken(verb):
             self.effects.reply(request, _overtaken(verb))
-        elif _macs(leases) <= {verb.mac} and self.register.only_here.isdisjoint(one.at for one in leases):
+        elif _macs(leases) <= {verb.mac} and self.register.only_here.isdisjoint(lease.at for lease in leases):
             if not is_stored and self.shared.mac_of(machine_id(verb.name)) == verb.mac:
                 # Without a version of its own, an earlier change that this host has not heard of would replace it.
                 self._store(verb.name, self._known(verb.name))
@@ -185,10 +193,12 @@ class Machines(Part):
 
         That takes no address from the new hardware, which may be running: another request may have succeeded (S30).
         """
-        now, holders = self.shared.machines.get(name), _macs(self.register.of(machine_id(name)))
+        now = self.shared.machines.get(name)
+        holders = _macs(self.register.of(machine_id(name)))
         if now is not None and wanted.mac in self.shared.macs_of(name) and holders == {before.mac}:
             later = replace(now, mac=before.mac, old_macs=())
-            self._store(name, before if now == wanted or len(later.document()) > DOCUMENT_LENGTH_MAX else later)
+            drops_later = now == wanted or len(later.document()) > DOCUMENT_LENGTH_MAX
+            self._store(name, before if drops_later else later)
 
     def _is_overtaken(self, verb: PutMachine) -> bool:
         """Whether another change has replaced this one, or other hardware keeps a lease."""
@@ -198,7 +208,8 @@ class Machines(Part):
     def _address(self, request: int, verb: AddressMachine) -> None:
         """Allocate the address of the first interface, or of another one. Repeated, it is the same."""
         first = self._known(verb.name).mac
-        holder = machine_id(verb.name, verb.mac if verb.mac not in ("", first) else None)
+        other_mac = None if verb.mac in ("", first) else verb.mac
+        holder = machine_id(verb.name, other_mac)
         if holder == machine_id(verb.name):
             self._servers.check_unique(verb.name)
         self._allocator.ask(request, Allocate(holder, None, verb.timeout_ms, pool=verb.pool))
@@ -226,19 +237,27 @@ class Machines(Part):
         def done(error: RingIpamError | None) -> None:
             known = self.shared.machines.get(verb.name)
             if error is None and known is not None and len(self.shared.macs_of(verb.name)) == 1:
-                floating = {*known.floating, verb.address} if verb.on else {*known.floating} - {verb.address}
+                floating = set(known.floating)
+                if verb.on:
+                    floating.add(verb.address)
+                else:
+                    floating.discard(verb.address)
                 self._store(verb.name, replace(known, floating=tuple(sorted(floating))))
             self._associations.answer(request, error)
 
         self._associations.add(request, verb)
-        self._mark([lease] if lease is not None else [], verb.name, "1" if verb.on else "", done, is_wanted)
+        leases = [] if lease is None else [lease]
+        mark = "1" if verb.on else ""
+        self._mark(leases, verb.name, mark, done, is_wanted)
 
     def _mark(
         self, leases: Sequence[Lease], name: str, mark: str, done: OnResult, is_wanted: IsWanted = always
     ) -> None:
         """Note with the leases of floating addresses whether a machine uses them. A use stops a running release."""
         after = after_all(len(leases), done)
-        labels = {f"{USED_BY}{name}": mark} | ({ENDING: ""} if mark else {})
+        labels = {f"{USED_BY}{name}": mark}
+        if mark:
+            labels[ENDING] = ""
         for lease in leases:
             self._lasting.note(lease, labels, self.effects.now + CHANGE_MS, after, is_wanted)
 
@@ -254,13 +273,13 @@ class Machines(Part):
 
         def done(error: RingIpamError | None) -> None:
             ended = {lease.lease for lease in leases}
-            later = [one for one in self._lasting.of_all(machine_id(verb.name)) if one.lease not in ended]
+            later = [lease for lease in self._lasting.of_all(machine_id(verb.name)) if lease.lease not in ended]
             if error is None and later:
                 error = NotReadyError(f"{verb.name} has got {later[0].address} meanwhile: see `ringipam machine list`")
             if error is None:
                 self._store(verb.name, None)
             self._removals.answer(request, error)
-            if error is not None and all(other.name != verb.name for _, other in self._removals.items()):
+            if error is not None and all(removal.name != verb.name for _, removal in self._removals.items()):
                 self._mark(self._floating(verb.name), verb.name, "1", lambda _: None)  # the machine still has them
 
         def is_wanted() -> bool:
@@ -280,7 +299,9 @@ class Machines(Part):
 
     def _floating(self, name: str) -> list[Lease]:
         machine = self.shared.machines.get(name)
-        return [lease for at in (machine.floating if machine else ()) if (lease := self.register.at(at)) is not None]
+        if not machine:
+            return []
+        return [lease for at in machine.floating if (lease := self.register.at(at)) is not None]
 
     def _note_use(self, request: int, verb: NoteUse) -> None:
         """Note the day of use with each lease, where all hosts see it."""
@@ -322,7 +343,7 @@ class Machines(Part):
             mac=machine.mac,
             addresses=[str(lease.address) for lease in leases],
             floating=list(map(address_text, machine.floating)),
-            interfaces=[InterfaceReport(*one) for one in by_mac.items()],
+            interfaces=[InterfaceReport(mac, addresses) for mac, addresses in by_mac.items()],
             description=machine.description,
         )
 
@@ -331,11 +352,12 @@ class Machines(Part):
 
         Also machines whose name other hardware has got from a host that did not know them.
         """
-        found = []
+        warnings = []
         for lease in self.register.of_machines():
-            name, named = lease.id.removeprefix("machine:"), self.shared.mac_of(lease.id)
+            name = lease.id.removeprefix("machine:")
+            named = self.shared.mac_of(lease.id)
             if named not in ("", lease.mac) and lease.mac in self._servers.hardware(name) - self.shared.macs_of(name):
-                found.append(
+                warnings.append(
                     f"the machine {name} is {named}, but {lease.mac} has its address {lease.address}. Switch one of"
                     " the two off. Then run `ringipam machine add` for the other"
                 )
@@ -345,9 +367,9 @@ class Machines(Part):
                 by_subnet.setdefault(lease.subnet, []).append(lease)
             for same in by_subnet.values():
                 if len(same) > 1:
-                    both = " and ".join(f"{one.address} ({one.id})" for one in same)
-                    found.append(f"one interface has {both}: release an address only if the machine does not use it")
-        return found
+                    both = " and ".join(f"{lease.address} ({lease.id})" for lease in same)
+                    warnings.append(f"one interface has {both}: release an address only if the machine does not use it")
+        return warnings
 
 
 def _overtaken(verb: PutMachine) -> NotReadyError:

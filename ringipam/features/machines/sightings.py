@@ -20,11 +20,13 @@ async def watch_use(host: Host) -> None:
     await trio.sleep(BEGIN_S)
     while True:
         with going_on():
-            near = networks(there := host.table.read())
-            own = {one.interface.network: one.interface.address for one in there if not one.tag}
+            present = host.table.read()
+            near = networks(present)
+            untagged = [assigned.interface for assigned in present if not assigned.tag]
+            own = {interface.network: interface.address for interface in untagged}
             where = tuple(network for network, _ in near)
             unseen = (await answer_to(host.node, NoteUse(frozenset(), where))).unseen
-            seen = {one.interface.address for one in host.table.read()}.intersection(unseen)
+            seen = {assigned.interface.address for assigned in host.table.read()}.intersection(unseen)
             for network, device in near:
                 if wanted := [address for address in unseen if address in network.range]:
                     seen |= (await host.announcements.find_others(device, wanted, own[network, device])).keys()
