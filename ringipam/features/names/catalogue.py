@@ -22,20 +22,20 @@ class Catalogue:
         state.shared.on_news.append(self._note_news)
 
     def _note_news(self, news: list[DocumentVersion]) -> None:
-        self._read([one.name for one in news if one.name.startswith(KIND)])
+        self._read([version.name for version in news if version.name.startswith(KIND)])
 
     def _read(self, documents: list[str]) -> None:
         for document in documents:
             name = document.removeprefix(KIND)
             self.sets.pop(name, None)
-            if found := read_set(name, self._state.shared.rivals(document)):
-                self.sets[name] = found
+            if name_set := read_set(name, self._state.shared.rivals(document)):
+                self.sets[name] = name_set
         if documents:
             self.sets = dict(sorted(self.sets.items()))
-            self._state.address_names.set(self._name_at, {name: one.span for name, one in self.sets.items()})
+            self._state.address_names.set(self._name_at, {name: name_set.span for name, name_set in self.sets.items()})
 
     def _name_at(self, address: int) -> str:
-        return next(filter(None, (one.name_at(address) for one in self.sets.values())), "")
+        return next(filter(None, (name_set.name_at(address) for name_set in self.sets.values())), "")
 
     def missing(self, text: str, **details: object) -> RingIpamError:
         """Return the error for a set or name that this host does not know."""
@@ -43,21 +43,24 @@ class Catalogue:
             return NotFoundError(f"{text}: `ringipam names list` shows all sets", **details)
         return NotReadyError(f"{text}, but this host has not heard the other hosts since its start: try again")
 
-    def next_steps(self, found: NameSet) -> str:
+    def next_steps(self, name_set: NameSet) -> str:
         """Say how to go on with a set that is not active."""
-        remove = f"`ringipam names remove {found.name}` removes it"
-        if not (pool := found.pool_in(self._state.pools.all)):
+        remove = f"`ringipam names remove {name_set.name}` removes it"
+        if not (pool := name_set.pool_in(self._state.pools.all)):
             return remove
-        add = f"ringipam names add {found.name} {quote(found.pattern.text)} --pool {pool}"
+        add = f"ringipam names add {name_set.name} {quote(name_set.pattern.text)} --pool {pool}"
         return f"`{add}` makes it active, and {remove}"
 
-    def leasable(self, found: NameSet) -> list[Range]:
+    def leasable(self, name_set: NameSet) -> list[Range]:
         """Return the addresses whose names can be leased: those that the set's pool issues."""
-        pool = self._state.pools.all.get(found.pool_in(self._state.pools.all))
-        if pool is None or (span := pool.subnet.issuable.intersect(found.issuable)) is None:
+        pool = self._state.pools.all.get(name_set.pool_in(self._state.pools.all))
+        if pool is None or (span := pool.subnet.issuable.intersect(name_set.issuable)) is None:
             return []
         return difference([span], merged((*pool.excluded, *self._state.settings.excluded)))
 
-    def report(self, found: NameSet) -> NameSetReport:
-        pool, names = found.pool_in(self._state.pools.all), sum(span.size for span in self.leasable(found))
-        return NameSetReport(found.name, found.pattern.text, str(found.cidr), pool or None, found.state, names)
+    def report(self, name_set: NameSet) -> NameSetReport:
+        pool = name_set.pool_in(self._state.pools.all)
+        names = sum(span.size for span in self.leasable(name_set))
+        return NameSetReport(
+            name_set.name, name_set.pattern.text, str(name_set.cidr), pool or None, name_set.state, names
+        )

@@ -78,29 +78,31 @@ class Changes(Part):
 
     def _next_version(self, command: _Command) -> NameSet | None:
         """Return the set as the command's next step leaves it, or None to delete it. Raises RingIpamError."""
-        verb, found = command.verb, self._catalogue.sets.get(command.verb.set_)
+        verb = command.verb
+        current = self._catalogue.sets.get(verb.set_)
         if isinstance(verb, AddNames):
-            return self._added(verb, found)
-        if found is None:
+            return self._added(verb, current)
+        if current is None:
             raise self._catalogue.missing(f"there is no set {verb.set_}", already_done=self.knows_documents())
-        return None if found.state == "closed" else replace(found, state="closed")
+        return None if current.state == "closed" else replace(current, state="closed")
 
-    def _added(self, verb: AddNames, found: NameSet | None) -> NameSet:
+    def _added(self, verb: AddNames, current: NameSet | None) -> NameSet:
         pool = pool_named(self.pools.all, verb.pool)
-        if found is None:
+        if current is None:
             new = NameSet(verb.set_, verb.pattern, pool.subnet, "proposed")
             if pool.unique_by == "routes":
                 raise RequestError(f"the pool {verb.pool} is unique by routes, so other clusters could have its names")
             if not self._catalogue.leasable(new):
                 shown = f"{verb.pattern.text} has {verb.pattern.size} of them"
                 raise RequestError(f"the pool {verb.pool} issues none of the addresses that would get a name: {shown}")
-        elif found.pattern != verb.pattern or not found.cidr.range.intersect(pool.subnet.range):
-            text = f"the set {found.name} has the pattern {found.pattern.text} for {found.cidr}, and cannot be changed"
-            raise RequestError(f"{text}: choose another name, or first run `ringipam names remove {found.name}`")
-        elif found.state == "closed":  # another host may be deleting it, so its names must be reserved anew
-            new = replace(found, state="proposed")
+        elif current.pattern != verb.pattern or not current.cidr.range.intersect(pool.subnet.range):
+            binding = f"the pattern {current.pattern.text} for {current.cidr}"
+            text = f"the set {current.name} has {binding}, and cannot be changed"
+            raise RequestError(f"{text}: choose another name, or first run `ringipam names remove {current.name}`")
+        elif current.state == "closed":  # another host may be deleting it, so its names must be reserved anew
+            new = replace(current, state="proposed")
         else:
-            new = replace(found, state="active", was_active=True)
+            new = replace(current, state="active", was_active=True)
         self._check_room(new)
         return new
 
@@ -109,7 +111,7 @@ class Changes(Part):
 
         A proposed set counts, as its host may be about to activate it. A closed set counts, as its names may be held.
         """
-        others = [one for one in self._catalogue.sets.values() if one.name != new.name]
+        others = [name_set for name_set in self._catalogue.sets.values() if name_set.name != new.name]
         for other in others:
             if name := new.pattern.common_name(other.pattern):
                 text = f"the pattern {new.pattern.text} shares names such as {name} with the set {other.name}"
@@ -117,8 +119,9 @@ class Changes(Part):
                 text = f"an address has one name, and {other.cidr} belongs to the set {other.name}"
             else:
                 continue
-            unfinished = f", which is {other.state}: `ringipam names remove {other.name}` removes it"
-            raise RequestError(text if other.state == "active" else text + unfinished)
+            if other.state != "active":
+                text += f", which is {other.state}: `ringipam names remove {other.name}` removes it"
+            raise RequestError(text)
         if len(others) >= SETS_MAX and not new.was_active:
             raise RequestError(f"there are {SETS_MAX} sets already, which is the limit: see `ringipam names list`")
 
@@ -127,7 +130,7 @@ class Changes(Part):
     def _confirm(self, command: _Command) -> None:
         self._receipts.collect(KIND, [KIND + command.verb.set_], partial(self._confirmed, command))
 
-    def _confirmed(self, command: _Command, found: Unconfirmed) -> None:
+    def _confirmed(self, command: _Command, unconfirmed: Unconfirmed) -> None:
         """Go on only if all members have stored the same documents as this host.
 
         This host then knows every set. No host can get two versions ahead of another, so a host that was away cannot
@@ -137,39 +140,44 @@ class Changes(Part):
             return
         if command.result is not None:
             self._commands.answer(command.request, command.result)
-        elif found.silent or found.older:
-            self._fail(command, NotReadyError(f"all hosts must confirm this: {found._replace(changed=()).reason()}"))
-        elif differing := found.changed + found.different:
+        elif unconfirmed.silent or unconfirmed.older:
+            self._fail(
+                command, NotReadyError(f"all hosts must confirm this: {unconfirmed._replace(changed=()).reason()}")
+            )
+        elif differing := unconfirmed.changed + unconfirmed.different:
             self._pause(command, f"the sets of names are not the same on {names_text(differing)}")
         elif not self.knows_documents():  # it may not know all members
             self._pause(command, "this host has not heard the other hosts since its start")
-        elif isinstance(command.verb, RemoveNames) and (one := self._catalogue.sets.get(command.verb.set_)):
-            self._survey(command, one)
+        elif isinstance(command.verb, RemoveNames) and (name_set := self._catalogue.sets.get(command.verb.set_)):
+            self._survey(command, name_set)
         else:
             self._step(command)
 
     def _step(self, command: _Command) -> None:
-        name, written = command.verb.set_, command.written
-        found, is_removal = self._catalogue.sets.get(name), isinstance(command.verb, RemoveNames)
-        if written is not None and found is None and is_removal:  # another host has finished the removal
+        name = command.verb.set_
+        written = command.written
+        current = self._catalogue.sets.get(name)
+        is_removal = isinstance(command.verb, RemoveNames)
+        if written is not None and current is None and is_removal:  # another host has finished the removal
             self._commands.answer(command.request, self._catalogue.report(written))
             return
         try:
-            if written is not None and (found is None or (found.state == "closed") != is_removal):
+            if written is not None and (current is None or (current.state == "closed") != is_removal):
                 raise RequestError(f"somebody has changed the set {name} at the same time: see `ringipam names list`")
             new = self._next_version(command)
-            if new != found:
+            if new != current:
                 self.shared.change({KIND + name: new.document() if new else ""})
         except RingIpamError as error:
             self._fail(command, error)
             return
-        command.written = new or found
+        command.written = new or current
         if command.written is not None and (new is None or new.state == "active"):
             command.result = self._catalogue.report(command.written)
         self._confirm(command)
 
     def _pause(self, command: _Command, reason: str) -> None:
-        command.waits_for, command.is_paused = reason, True
+        command.waits_for = reason
+        command.is_paused = True
         self._again.within(AGAIN_MS)
 
     def _resume(self) -> None:
@@ -187,30 +195,30 @@ class Changes(Part):
 
     def _with_state(self, command: _Command, error: RingIpamError) -> RingIpamError:
         """Add to an error what the command has left behind."""
-        found = self._catalogue.sets.get(command.verb.set_)
-        if command.written is None or found is None or found.state == "active":
+        name_set = self._catalogue.sets.get(command.verb.set_)
+        if command.written is None or name_set is None or name_set.state == "active":
             return error
-        left = f"the set {found.name} stays {found.state}: later, {self._catalogue.next_steps(found)}"
+        left = f"the set {name_set.name} stays {name_set.state}: later, {self._catalogue.next_steps(name_set)}"
         return type(error)(f"{error.message}; {left}", **error.details)
 
     # ── who holds a name ─────────────────────────────────────────────────────────────────────────
 
-    def _survey(self, command: _Command, found: NameSet) -> None:
-        if not found.was_active:
+    def _survey(self, command: _Command, name_set: NameSet) -> None:
+        if not name_set.was_active:
             self._step(command)
             return
-        done = partial(self._surveyed, command, found, self.shared.hash_of((KIND,)))
-        self._surveys.ask(found.span, done, with_blocks=False)  # a block has no name
+        done = partial(self._surveyed, command, name_set, self.shared.hash_of((KIND,)))
+        self._surveys.ask(name_set.span, done, with_blocks=False)  # a block has no name
 
-    def _surveyed(self, command: _Command, found: NameSet, confirmed: bytes, survey: Survey) -> None:
+    def _surveyed(self, command: _Command, name_set: NameSet, confirmed: bytes, survey: Survey) -> None:
         """Go on only if nobody holds a name. Otherwise a new set could give the same name to another address."""
         if command.request not in self._commands.open:
             return
         leases, unsure = survey
         if held := [lease for lease in leases if not lease.is_ending]:
-            self._fail(command, _still_held(found, held[0]))
+            self._fail(command, _still_held(name_set, held[0]))
         elif leases:
-            self._pause(command, f"the lease of {found.name_of(leases[0])} has not ended yet")
+            self._pause(command, f"the lease of {name_set.name_of(leases[0])} has not ended yet")
         elif unsure:
             self._pause(command, f"{names_text(unsure)} cannot tell yet who holds names")
         elif self.shared.hash_of((KIND,)) != confirmed:
@@ -219,7 +227,7 @@ class Changes(Part):
             self._step(command)
 
 
-def _still_held(found: NameSet, lease: Lease) -> InUseError:
-    text = f"{holder_text(lease)} on {lease.host} still holds {found.name_of(lease)}"
-    advice = f"release all names that `ringipam names list {found.name}` shows"
+def _still_held(name_set: NameSet, lease: Lease) -> InUseError:
+    text = f"{holder_text(lease)} on {lease.host} still holds {name_set.name_of(lease)}"
+    advice = f"release all names that `ringipam names list {name_set.name}` shows"
     return InUseError(f"{text}: {advice}", holder={"id": lease.id, "host": lease.host})

@@ -67,18 +67,19 @@ def add_commands(commands: Commands) -> None:
 
 def _add(options: Namespace) -> None:
     def look() -> object:
-        return [one["state"] for one in daemon.leased_names(own=True)["sets"] if one["set"] == options.set.lower()]
+        sets = daemon.leased_names(own=True)["sets"]
+        return [name_set["state"] for name_set in sets if name_set["set"] == options.set.lower()]
 
     daemon = client(options)
     has_changed = watching(options, look)
-    found = daemon.add_names(options.set, options.pattern, options.pool, options.timeout)
-    names = count_text(found["names"], "name", number=size_text)
-    print_change(options, found, has_changed(), f"the set {found['set']} has {names} for {found['cidr']}")
+    added = daemon.add_names(options.set, options.pattern, options.pool, options.timeout)
+    names = count_text(added["names"], "name", number=size_text)
+    print_change(options, added, has_changed(), f"the set {added['set']} has {names} for {added['cidr']}")
 
 
 def _remove(options: Namespace) -> None:
-    found = client(options).remove_names(options.set, options.timeout)
-    print_change(options, found, True, f"removed the set {found['set']}")
+    removed = client(options).remove_names(options.set, options.timeout)
+    print_change(options, removed, True, f"removed the set {removed['set']}")
 
 
 def _lease(options: Namespace) -> None:
@@ -96,38 +97,43 @@ def _labels(options: Namespace) -> dict[str, str]:
 def _show(options: Namespace, get: Callable[[Client], LeasedNameDict]) -> None:
     daemon = client(options)
     has_changed = watching_leases(options, daemon, options.id)
-    found = get(daemon)
-    print_change(options, found, has_changed(), f"{found['name']} {_interface(found)}")
-    if answer := found["lease"]["labels"].get(FOREIGN):
-        warn(f"{found['lease']['address']} is in use already: {answer}")
+    leased = get(daemon)
+    print_change(options, leased, has_changed(), f"{leased['name']} {_interface(leased)}")
+    if answer := leased["lease"]["labels"].get(FOREIGN):
+        warn(f"{leased['lease']['address']} is in use already: {answer}")
 
 
-def _interface(found: LeasedNameDict) -> str:
-    return f"{found['lease']['address']}/{found['lease']['prefix_len']}"
+def _interface(leased: LeasedNameDict) -> str:
+    return f"{leased['lease']['address']}/{leased['lease']['prefix_len']}"
 
 
 def _list(options: Namespace) -> None:
-    found = client(options).leased_names(options.set or "")
+    report = client(options).leased_names(options.set or "")
     if options.json:
-        print_json(found)
+        print_json(report)
     else:
         sets = [
             (
-                *(one["set"], one["pattern"], one["pool"] or "none", one["cidr"], one["state"]),
-                *(size_text(one["names"]), size_text(one["held"])),
+                name_set["set"],
+                name_set["pattern"],
+                name_set["pool"] or "none",
+                name_set["cidr"],
+                name_set["state"],
+                size_text(name_set["names"]),
+                size_text(name_set["held"]),
             )
-            for one in found["sets"]
+            for name_set in report["sets"]
         ]
         print_rows(("SET", "PATTERN", "POOL", "CIDR", "STATE", "NAMES", "HELD"), sets, "no sets of names")
-        if found["names"]:
+        if report["names"]:
             print()
-            print_table(("NAME", "ADDRESS", "ID", "HOST", "DESCRIPTION"), map(_holder_row, found["names"]), optional=1)
-    for one in found["copied"]:
-        warn(f"{one['host']} cannot be reached: its names as of {age_text(one['age_s'])} ago")
-    if missing := ", ".join(found["unreachable"]):
+            print_table(("NAME", "ADDRESS", "ID", "HOST", "DESCRIPTION"), map(_holder_row, report["names"]), optional=1)
+    for copy in report["copied"]:
+        warn(f"{copy['host']} cannot be reached: its names as of {age_text(copy['age_s'])} ago")
+    if missing := ", ".join(report["unreachable"]):
         warn(f"incomplete: the names on {missing} are missing, as no host that has their leases can be reached")
 
 
-def _holder_row(found: LeasedNameDict) -> tuple[str, ...]:
-    lease = found["lease"]
-    return found["name"], _interface(found), lease["id"], lease["host"], lease["labels"].get(DESCRIPTION, "")
+def _holder_row(leased: LeasedNameDict) -> tuple[str, ...]:
+    lease = leased["lease"]
+    return leased["name"], _interface(leased), lease["id"], lease["host"], lease["labels"].get(DESCRIPTION, "")

@@ -25,7 +25,7 @@ class Leasing(Part):
 
     def _read(self, request: int, verb: ReadSets) -> None:
         sets = [self._set_named(verb.set)] if verb.set else self._catalogue.sets.values()
-        self.effects.reply(request, KnownSets(tuple((one, self._catalogue.report(one)) for one in sets)))
+        self.effects.reply(request, KnownSets(tuple((name_set, self._catalogue.report(name_set)) for name_set in sets)))
 
     def _set_named(self, name: str) -> NameSet:
         if name not in self._catalogue.sets:
@@ -33,43 +33,47 @@ class Leasing(Part):
         return self._catalogue.sets[name]
 
     def _set_with(self, name: str) -> NameSet:
-        found = [one for one in self._catalogue.sets.values() if one.pattern.offset(name) is not None]
-        if not found:
+        matching = [name_set for name_set in self._catalogue.sets.values() if name_set.pattern.offset(name) is not None]
+        if not matching:
             raise self._catalogue.missing(f"no set has the name {name}")
-        return max(found, key=lambda one: one.was_active)
+        return max(matching, key=lambda name_set: name_set.was_active)
 
     def _choose(self, request: int, verb: ChooseAddress) -> None:
-        found = self._set_named(verb.set) if verb.set else self._set_with(verb.name)
-        if found.state != "active":
-            raise RequestError(f"the set {found.name} is {found.state}: {self._catalogue.next_steps(found)}")
-        if not (pool := found.pool_in(self.pools.all)):
-            step = f"add one with `ringipam apply`, or run `ringipam names remove {found.name}`"
-            raise OutOfRangeError(f"no pool has {found.cidr} of the set {found.name}: {step}")
-        address = self._address_of(found, verb.name) if verb.name else self._claimed_beside_nameless(found, verb.id)
+        name_set = self._set_named(verb.set) if verb.set else self._set_with(verb.name)
+        if name_set.state != "active":
+            raise RequestError(f"the set {name_set.name} is {name_set.state}: {self._catalogue.next_steps(name_set)}")
+        if not (pool := name_set.pool_in(self.pools.all)):
+            step = f"add one with `ringipam apply`, or run `ringipam names remove {name_set.name}`"
+            raise OutOfRangeError(f"no pool has {name_set.cidr} of the set {name_set.name}: {step}")
+        address = (
+            self._address_of(name_set, verb.name) if verb.name else self._claimed_beside_nameless(name_set, verb.id)
+        )
         asked: Allocate | ClaimAddress
         if address is None:
-            asked = Allocate(verb.id, None, verb.timeout_ms, STATIC, verb.labels, found.issuable, pool=pool)
+            asked = Allocate(verb.id, None, verb.timeout_ms, STATIC, verb.labels, name_set.issuable, pool=pool)
         else:
             prefix_len = self.pools.all[pool].subnet.prefix_len
             asked = ClaimAddress(verb.id, address, prefix_len, verb.timeout_ms, labels=verb.labels)
-        self.effects.reply(request, Choice(found, asked))
+        self.effects.reply(request, Choice(name_set, asked))
 
-    def _address_of(self, found: NameSet, name: str) -> int:
-        if (offset := found.pattern.offset(name)) is None:
-            raise NotFoundError(f"{name} is no name of the set {found.name}, whose pattern is {found.pattern.text}")
-        if (address := found.cidr.start + offset) not in found.span:
-            last = found.name_at(found.span.end - 1)
-            raise OutOfRangeError(f"{name} has no address: the names of {found.cidr} end with {last}")
-        if not any(address in span for span in self._catalogue.leasable(found)):
+    def _address_of(self, name_set: NameSet, name: str) -> int:
+        if (offset := name_set.pattern.offset(name)) is None:
+            raise NotFoundError(
+                f"{name} is no name of the set {name_set.name}, whose pattern is {name_set.pattern.text}"
+            )
+        if (address := name_set.cidr.start + offset) not in name_set.span:
+            last = name_set.name_at(name_set.span.end - 1)
+            raise OutOfRangeError(f"{name} has no address: the names of {name_set.cidr} end with {last}")
+        if not any(address in span for span in self._catalogue.leasable(name_set)):
             raise OutOfRangeError(f"{name} is never leased, as its pool does not issue {address_text(address)}")
         return address
 
-    def _claimed_beside_nameless(self, found: NameSet, holder: str) -> int | None:
+    def _claimed_beside_nameless(self, name_set: NameSet, holder: str) -> int | None:
         """Return the address of a holder's name, if an allocation might answer with its address without a name."""
         leases = [*self.leases.of(holder), *filter(self.holders.is_meant, self.register.of(holder))]
-        named = [lease.at for lease in leases if found.name_of(lease)]
-        pool = found.pool_in(self.pools.all)
-        has_nameless = any(self.pools.of(lease.at) == pool and not found.name_of(lease) for lease in leases)
+        named = [lease.at for lease in leases if name_set.name_of(lease)]
+        pool = name_set.pool_in(self.pools.all)
+        has_nameless = any(self.pools.of(lease.at) == pool and not name_set.name_of(lease) for lease in leases)
         return named[0] if named and has_nameless else None
 
     def _name(self, request: int, verb: NameLease) -> None:
@@ -78,12 +82,13 @@ class Leasing(Part):
         A removal asks this host for its leases after the set is closed here. So the removal sees every lease whose
         name was told. A request that has waited for its address may end after that question.
         """
-        found, lease = self._catalogue.sets.get(verb.set.name), verb.lease
-        if found is None or found.state != "active" or not found.binds_like(verb.set):
+        name_set = self._catalogue.sets.get(verb.set.name)
+        lease = verb.lease
+        if name_set is None or name_set.state != "active" or not name_set.binds_like(verb.set):
             raise NotReadyError(f"the set {verb.set.name} has just been closed, {_without_name(lease)}")
-        if not (name := found.name_of(lease)):
+        if not (name := name_set.name_of(lease)):
             raise RequestError(f"an id gets one address of a pool, {_without_name(lease)}")
-        self.effects.reply(request, LeasedNameReport(name, found.name, LeaseReport.of(lease)))
+        self.effects.reply(request, LeasedNameReport(name, name_set.name, LeaseReport.of(lease)))
 
 
 def _without_name(lease: Lease) -> str:

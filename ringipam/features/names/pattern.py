@@ -67,15 +67,15 @@ def parse_pattern(text: str) -> Pattern:
     positions: list[str] = []
     at = 0
     while at < len(text):
-        if (item := ITEM.match(text, at)) is None:
+        if (match := ITEM.match(text, at)) is None:
             raise RequestError(_unexpected(text[at:]))
-        count = int(item["count"] or 1)
+        count = int(match["count"] or 1)
         if count == 0:
-            raise RequestError(f"a count in a pattern is 1 or more: {item[0]!r}")
+            raise RequestError(f"a count in a pattern is 1 or more: {match[0]!r}")
         if len(positions) + count > NAME_LENGTH_MAX:
             raise RequestError(f"a name has at most {NAME_LENGTH_MAX} characters, and those of {text[:80]!r} have more")
-        positions += [item["character"] or _class(item["class"])] * count
-        at = item.end()
+        positions += [match["character"] or _class(match["class"])] * count
+        at = match.end()
     if "-" in positions[0] + positions[-1]:
         raise RequestError(f"a name cannot begin or end with '-', as those of {text[:80]!r} could")
     return Pattern(text, tuple(positions))
@@ -91,7 +91,7 @@ def _class(text: str) -> str:
     if not parts or "".join(parts) != text or any(part[0] > part[-1] for part in parts):
         shown = f"[{text[:80]}]"
         raise RequestError(f"a class has lower-case letters, digits and rising ranges, such as [a-f0-9]: not {shown!r}")
-    return "".join(one for one in CHARACTERS if any(part[0] <= one <= part[-1] for part in parts))
+    return "".join(character for character in CHARACTERS if any(part[0] <= character <= part[-1] for part in parts))
 
 
 def _unexpected(rest: str) -> str:

@@ -179,23 +179,26 @@ class ShowLeasedNames(Request[LeasedNamesReport], frozen=True):
     async def send(self, ask: Ask) -> LeasedNamesReport:
         known = await ask(ReadSets(self.set_))
         assert isinstance(known, KnownSets)
-        found: Answer = LeaseList(())
-        if spans := [span for one, _ in known.sets if one.was_active and (span := one.span_of(self.name))]:
+        listed: Answer = LeaseList(())
+        if spans := [
+            span for name_set, _ in known.sets if name_set.was_active and (span := name_set.span_of(self.name))
+        ]:
             where = LeaseFilter(start=min(span.start for span in spans), end=max(span.end for span in spans))
-            found = await ask(Leases(cluster=not self.own, where=where))
-        assert isinstance(found, LeaseList)
-        sets, names = [], []
-        for one, shown in known.sets:
-            named = ((one.name_of(lease), lease) for lease in found.leases)
+            listed = await ask(Leases(cluster=not self.own, where=where))
+        assert isinstance(listed, LeaseList)
+        sets = []
+        names = []
+        for name_set, shown in known.sets:
+            named = ((name_set.name_of(lease), lease) for lease in listed.leases)
             held = [
-                LeasedNameReport(name, one.name, LeaseReport.of(lease))
+                LeasedNameReport(name, name_set.name, LeaseReport.of(lease))
                 for name, lease in named
                 if self._is_wanted(name)
             ]
-            sets.append(CountedSetReport(**asdict(shown), held=len({each.name for each in held})))
+            sets.append(CountedSetReport(**asdict(shown), held=len({leased.name for leased in held})))
             names += held
-        copied = [CopyReport(*one) for one in found.copied]
-        return LeasedNamesReport(sets, sorted(names, key=lambda one: one.name), list(found.unreachable), copied)
+        copied = [CopyReport(*copy) for copy in listed.copied]
+        return LeasedNamesReport(sets, sorted(names, key=lambda leased: leased.name), list(listed.unreachable), copied)
 
     def _is_wanted(self, name: str) -> bool:
         return bool(name) and self.name in ("", name)

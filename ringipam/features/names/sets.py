@@ -68,10 +68,10 @@ class NameSet(Struct, frozen=True, dict=True):
 
     def pool_in(self, pools: Mapping[str, Pool]) -> str:
         """Return the pool that has its first addresses now, or "". The pool may have been renamed or resized."""
-        found = (
+        overlapping = (
             (pool.subnet.start, name) for name, pool in pools.items() if pool.subnet.range.intersect(self.issuable)
         )
-        return min(found, default=(0, ""))[1]
+        return min(overlapping, default=(0, ""))[1]
 
     def document(self) -> str:
         return json.encode(_Document(self.pattern.text, str(self.cidr), self.state, self.was_active)).decode()
@@ -82,15 +82,19 @@ def read_set(name: str, contents: list[str]) -> NameSet | None:
 
     One host can close a proposal while another activates it. Names may then be held, whichever version wins.
     """
-    found, *rivals = (_read(name, content) for content in contents)
-    if found is not None and any(one is not None and one.was_active and one.binds_like(found) for one in rivals):
-        return replace(found, was_active=True)
-    return found
+    in_effect, *rivals = (_read(name, content) for content in contents)
+    if in_effect is not None and any(
+        rival is not None and rival.was_active and rival.binds_like(in_effect) for rival in rivals
+    ):
+        return replace(in_effect, was_active=True)
+    return in_effect
 
 
 def _read(name: str, content: str) -> NameSet | None:
     try:
-        found = json.decode(content, type=_Document)
-        return NameSet(name, parse_pattern(found.pattern), parse_subnet(found.cidr), found.state, found.was_active)
+        document = json.decode(content, type=_Document)
+        return NameSet(
+            name, parse_pattern(document.pattern), parse_subnet(document.cidr), document.state, document.was_active
+        )
     except (DecodeError, RequestError):  # it is deleted, or no correct host has written it
         return None
