@@ -47,8 +47,8 @@ def add_commands(commands: Commands) -> None:
 
 
 def _drain(options: Namespace) -> None:
-    so = f"`ringipam range list {parse_range(options.range)}` shows what is left there"
-    _change(options, client(options).drain_range, so)
+    consequence = f"`ringipam range list {parse_range(options.range)}` shows what is left there"
+    _change(options, client(options).drain_range, consequence)
 
 
 def _retire(options: Namespace) -> None:
@@ -62,36 +62,42 @@ def _restore(options: Namespace) -> None:
     _change(options, daemon.restore_range, "its addresses are issued and routed")
 
 
-def _change(options: Namespace, change: Callable[[str], RangeStateDict], so: str) -> None:
+def _change(options: Namespace, change: Callable[[str], RangeStateDict], consequence: str) -> None:
     daemon = client(options)
-    has_changed = watching(options, lambda: [one.get("state") for one in daemon.status()["ranges"]])
+    has_changed = watching(options, lambda: [shown.get("state") for shown in daemon.status()["ranges"]])
     done = change(options.range)
     if done["unconfirmed"]:
         warn(f"note: not every host acts on this yet: {done['reason']}")
-    print_change(options, done, has_changed(), f"{done['range']} is {done['state']}: {so}")
+    print_change(options, done, has_changed(), f"{done['range']} is {done['state']}: {consequence}")
 
 
 def _list(list_all: Run, options: Namespace) -> int | None:
     if options.range is None:
         return list_all(options)
-    found = client(options).left_in_range(options.range)
-    (print_json if options.json else _print_left)(found)
+    left = client(options).left_in_range(options.range)
+    if options.json:
+        print_json(left)
+    else:
+        _print_left(left)
     return None
 
 
-def _print_left(found: LeftDict) -> None:
-    leases = list(map(Lease.from_json, found["leases"]))
-    rows = [(one.host, _kind(one), f"{one.address}/{one.prefix_len}", holder_text(one)) for one in leases]
-    rows += [("all", kind, "", name) for kind, name in map(str.split, found["plan"])]
-    is_empty = not rows and not found["unreachable"]
-    print(f"{found['range']} is {found['state']}{', and nothing is left there' if is_empty else ''}")
+def _print_left(left: LeftDict) -> None:
+    leases = list(map(Lease.from_json, left["leases"]))
+    rows = [(lease.host, _kind(lease), f"{lease.address}/{lease.prefix_len}", holder_text(lease)) for lease in leases]
+    rows += [("all", kind, "", name) for kind, name in map(str.split, left["plan"])]
+    is_empty = not rows and not left["unreachable"]
+    ending = ", and nothing is left there" if is_empty else ""
+    print(f"{left['range']} is {left['state']}{ending}")
     if rows:
         print_table(("HOST", "KIND", "ADDRESS", "NAME"), rows)
-    if found["state"] == "draining" and any(map(is_cni_gateway, leases)):
+    if left["state"] == "draining" and any(map(is_cni_gateway, leases)):
         print("a host releases its CNI gateway once its containers there have ended, and no interface has the address")
-    for host in found["unreachable"]:
+    for host in left["unreachable"]:
         warn(f"{host} did not answer, and may have more leases there")
 
 
 def _kind(lease: Lease) -> str:
-    return "block" if lease.class_ == BLOCK else "gateway" if is_gateway_id(lease.id) else "lease"
+    if lease.class_ == BLOCK:
+        return "block"
+    return "gateway" if is_gateway_id(lease.id) else "lease"

@@ -80,11 +80,11 @@ class Left(NamedTuple):
 
 async def find_left(ask: Ask, whole: Cidr, after_ms: int = 0) -> Left:
     planned = await ask(ShowRange(whole, after_ms))
-    found = await ask(Leases(cluster=True, where=LeaseFilter(start=whole.start, end=whole.range.end)))
+    listed = await ask(Leases(cluster=True, where=LeaseFilter(start=whole.start, end=whole.range.end)))
     assert isinstance(planned, Planned)
-    assert isinstance(found, LeaseList)
-    unreachable = {*found.unreachable, *found.incomplete, *(one.host for one in found.copied)}
-    return Left(planned, sorted(found.leases, key=lambda one: (one.host, one.at)), sorted(unreachable))
+    assert isinstance(listed, LeaseList)
+    unreachable = {*listed.unreachable, *listed.incomplete, *(copy.host for copy in listed.copied)}
+    return Left(planned, sorted(listed.leases, key=lambda lease: (lease.host, lease.at)), sorted(unreachable))
 
 
 @served("GET /v1/ranges/left", "left_in_range", "read")
@@ -158,11 +158,13 @@ class RetireRange(Request[RangeStateReport], frozen=True):
             surveyed = await ask(SurveyRange(self.range))
             assert isinstance(surveyed, Surveyed)
             left = Left(left.planned, list(surveyed.leases), list(surveyed.unsure))
-        users = [f"{one.address} of {holder_text(one)} on {one.host}" for one in left.leases[:NAMED_MAX]]
+        users = [f"{lease.address} of {holder_text(lease)} on {lease.host}" for lease in left.leases[:NAMED_MAX]]
         users += [f"the {entry}" for entry in left.planned.entries[:NAMED_MAX]]
         if users:
             more = len(left.leases) + len(left.planned.entries) - len(users)
-            named = ", ".join(users) + (f" and {more} more" if more else "")
+            named = ", ".join(users)
+            if more:
+                named += f" and {more} more"
             step = f"see `ringipam range list {self.range}`"
             if left.planned.state == "in use":
                 step = f"begin with `ringipam range drain {self.range}`"

@@ -35,7 +35,8 @@ class RangeStates(Part):
     def __init__(self, peer: Peer) -> None:
         super().__init__(peer.state)
         self._receipts = peer.receipts
-        self._surveys, self._names = peer.surveys, peer.state.address_names
+        self._surveys = peer.surveys
+        self._names = peer.state.address_names
         peer.receipts.kinds.add(RANGE)
         self._marks: Waiting[MarkRange] = Waiting(peer.state)
         self._surveying: Waiting[None] = Waiting(peer.state)
@@ -53,8 +54,8 @@ class RangeStates(Part):
         return Planned(self._state(whole), (*self.shared.plan.entries_within(whole), *sets))
 
     def _survey(self, request: int, verb: SurveyRange) -> None:
-        def answer(found: Survey) -> None:
-            self._surveying.answer(request, Surveyed(tuple(found.leases), tuple(found.unsure)))
+        def answer(survey: Survey) -> None:
+            self._surveying.answer(request, Surveyed(tuple(survey.leases), tuple(survey.unsure)))
 
         self._surveying.add(request, None)
         self._surveys.ask(verb.range.range, answer, with_blocks=True)
@@ -72,14 +73,18 @@ class RangeStates(Part):
             raise RequestError(text, already_done=True)
         if verb.state is not None and verb.range not in self.pools.closed:
             self._check_not_last(verb.range)
-        name, content = f"{RANGE}{verb.range}", verb.state or ""
+        name = f"{RANGE}{verb.range}"
+        content = verb.state or ""
         if not verb.dry_run and (self.shared.rivals(name) or [""]) != [content]:
             self.shared.change({name: content})
         self._marks.add(request, verb)
-        self._receipts.collect(RANGE, () if verb.dry_run else (name,), partial(self._marked, request, verb))
+        to_store = () if verb.dry_run else (name,)
+        self._receipts.collect(RANGE, to_store, partial(self._marked, request, verb))
 
-    def _marked(self, request: int, verb: MarkRange, found: Unconfirmed) -> None:
-        report = RangeStateReport(str(verb.range), self._state(verb.range), list(found.hosts), found.reason())
+    def _marked(self, request: int, verb: MarkRange, unconfirmed: Unconfirmed) -> None:
+        report = RangeStateReport(
+            str(verb.range), self._state(verb.range), list(unconfirmed.hosts), unconfirmed.reason()
+        )
         if verb.dry_run or self.pools.closed.get(verb.range) == verb.state:
             self._marks.answer(request, report)
         else:
@@ -96,11 +101,11 @@ class RangeStates(Part):
 
     def _check_not_last(self, whole: Cidr) -> None:
         """Requests that name no subnet need another range of the family that serves them."""
-        in_use = [one for one in self.ranges.all if one not in self.pools.closed]
-        if whole.family != min(one.family for one in in_use):
+        in_use = [cidr for cidr in self.ranges.all if cidr not in self.pools.closed]
+        if whole.family != min(cidr.family for cidr in in_use):
             return
-        others = [one for one in in_use if one != whole and one.family == whole.family]
-        if not any(self.pools.available(one.range, one.issuable) for one in others):
+        others = [cidr for cidr in in_use if cidr != whole and cidr.family == whole.family]
+        if not any(self.pools.available(cidr.range, cidr.issuable) for cidr in others):
             raise RequestError(
                 f"{whole} is the last IPv{whole.family} range for requests that name no pool: add another one first,"
                 " with `ringipam range add`"
@@ -133,7 +138,8 @@ class SpareGateways(Part):
 
     def enter(self) -> None:
         """There is a timer only while a range is draining, or a retired one has leases."""
-        if any(state == DRAINING or self.holders.leases_within(*one.range) for one, state in self.pools.closed.items()):
+        closed = self.pools.closed.items()
+        if any(state == DRAINING or self.holders.leases_within(*whole.range) for whole, state in closed):
             self._looking.within(GATEWAYS_MS)
         else:
             self._looking.stop()
