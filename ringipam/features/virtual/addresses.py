@@ -48,9 +48,11 @@ class VirtualAddresses(LastingHooks):
         """Group → why this host cannot have it yet. The others must know that, or they would hand it over."""
         if self.effects.now >= self._barred_from_ms and self.rules.verifies:
             return dict.fromkeys(self.shared.plan.group, "it has heard no member with confirmed data")
+        if self.rules.is_introduced:
+            return {}
         return {
             name: "it is new, and has reached no member that owns addresses"
-            for name, group in (() if self.rules.is_introduced else self.shared.plan.group.items())
+            for name, group in self.shared.plan.group.items()
             if group.mode == AVAILABLE and any(self.ranges.of(at) is not None for at, *_ in group.placed)
         }
 
@@ -69,13 +71,13 @@ class VirtualAddresses(LastingHooks):
 
     def without_lease(self, name: str, group: Group) -> list[tuple[int, int]]:
         """The addresses inside the cluster's ranges whose lease is missing, or does not fit the group any more."""
-        found = []
+        unleased = []
         for address, length, _ in group.placed:
             lease = self.register.at(address)
             fits = lease is not None and lease.id == group_id(name) and not self.labels(lease)
             if self.ranges.of(address) is not None and not fits:
-                found.append((address, length))
-        return found
+                unleased.append((address, length))
+        return unleased
 
     def labels(self, lease: Lease) -> dict[str, str]:
         return self.rules.labels(lease)

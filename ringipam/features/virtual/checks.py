@@ -104,10 +104,16 @@ class Health:
                 next_s = trio.current_time() + check.interval_s
                 problem = await self._problem()
                 is_good = not problem
-                differing = differing + 1 if is_good != self.is_good else 0
+                if is_good == self.is_good:
+                    differing = 0
+                else:
+                    differing += 1
                 if self.is_good is None or differing >= (check.rise if is_good else check.fall):
                     self.is_good, differing = is_good, 0
-                self.reason = "" if self.is_good else problem or self.reason
+                if self.is_good:
+                    self.reason = ""
+                elif problem:
+                    self.reason = problem
                 await trio.sleep_until(next_s)
 
     async def _problem(self) -> str:
@@ -177,7 +183,9 @@ async def _first_line(url: str) -> bytes:
     else:
         stream = await trio.open_tcp_stream(parts.hostname, parts.port or 80)
     async with stream:
-        target = f"{parts.path or '/'}{'?' if parts.query else ''}{parts.query}"
+        target = parts.path or "/"
+        if parts.query:
+            target += f"?{parts.query}"
         lines = (f"GET {target} HTTP/1.1", f"Host: {parts.netloc}", "User-Agent: ringipam", "Connection: close", "", "")
         await stream.send_all("\r\n".join(lines).encode())
         answer = b""

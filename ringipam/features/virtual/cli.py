@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 from argparse import Namespace
-from typing import Any
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Any
 
 from ringipam.errors import RequestTimeoutError
 from ringipam.model.processes import Needs, advice_for, needs_in
@@ -23,6 +24,9 @@ from ringipam.terminal.output import (
     print_change,
     print_table,
 )
+
+if TYPE_CHECKING:
+    from ringipam import Client
 
 LEAVE_S, LOOK_S = 15.0, 0.2
 """How long `drain` waits until the addresses have left, and how often it looks."""
@@ -44,8 +48,8 @@ def add_commands(commands: Commands) -> None:
     add_command(commands, "drain", about, _drain, flag("--off", "let them come back"), *DAEMON)
 
 
-def _groups(found: dict[str, Any]) -> None:
-    if not found["groups"]:
+def _groups(report: dict[str, Any]) -> None:
+    if not report["groups"]:
         print("no groups: `ringipam apply` creates them")
         return
     rows = [
@@ -59,30 +63,30 @@ def _groups(found: dict[str, Any]) -> None:
             group["mode"],
             group.get("description", ""),
         )
-        for group in found["groups"]
+        for group in report["groups"]
     ]
     print_table(
         ("GROUP", "ADDRESSES", "HOST", "SINCE", "WHY", "COULD TAKE OVER", "MODE", "DESCRIPTION"), rows, optional=1
     )
     needs = Needs.NOTHING
-    for group in found["groups"]:
+    for group in report["groups"]:
         for host, why in group["problems"].items():
             print(f"{host} cannot have {group['group']} now, or not all of it: {why}")
             needs |= needs_in(why)
     if needs:
         print(f"to let a check look for a process, {advice_for(needs)}")
-    voters = [one["host"] if one["reachable"] else f"{one['host']} (out of reach)" for one in found["voters"]]
+    voters = [voter["host"] if voter["reachable"] else f"{voter['host']} (out of reach)" for voter in report["voters"]]
     print(f"voters: {', '.join(voters) or 'none'}")
-    if voters and 2 * sum(one["reachable"] for one in found["voters"]) <= len(voters):
+    if voters and 2 * sum(voter["reachable"] for voter in report["voters"]) <= len(voters):
         down = "most voters are out of reach, so groups in mode majority are down"
         print(f"{down}: bring them back, or see `ringipam status`")
-    if found["drained"]:
-        print(f"drained: {', '.join(found['drained'])} (run `ringipam drain --off` there to end that)")
+    if report["drained"]:
+        print(f"drained: {', '.join(report['drained'])} (run `ringipam drain --off` there to end that)")
 
 
 def _move(options: Namespace) -> None:
     def look() -> object:
-        return [one.get("moved_to") for one in daemon.groups()["groups"] if one["group"] == options.group]
+        return [group.get("moved_to") for group in daemon.groups()["groups"] if group["group"] == options.group]
 
     daemon = client(options)
     has_changed = watching(options, look)
@@ -96,18 +100,21 @@ def _drain(options: Namespace) -> None:
     here = daemon.status()["peer"]["name"]
     mine = {group["group"] for group in daemon.groups()["groups"] if group["host"] == here}
     has_changed = watching(options, lambda: here in daemon.groups()["drained"])
-    found = daemon.drain(not options.off)
+    report = daemon.drain(not options.off)
     progress.waits_for(f"other hosts to take over {', '.join(sorted(mine))}")
-    for _ in range(0 if options.off else round(LEAVE_S / LOOK_S)):
-        # If the daemon ends before another host has a group, the voters go on waiting for it.
-        moving = (group for group in daemon.groups()["groups"] if group["group"] not in found["nowhere"])
-        if all(group["host"] != here and (group["host"] or group["group"] not in mine) for group in moving):
-            break
-        time.sleep(LOOK_S)
-    else:
-        if not options.off:
-            raise RequestTimeoutError("some virtual addresses have not moved yet: see `ringipam groups`, and repeat it")
+    if not options.off:
+        _wait_until_moved(daemon, here, mine, report["nowhere"])
     leave = "no virtual address is left on this host"
-    if found["nowhere"]:
-        leave = f"down now, as no other host can take over: {', '.join(found['nowhere'])} (`ringipam drain --off`)"
-    print_change(options, found, has_changed(), "virtual addresses may come back" if options.off else leave)
+    if report["nowhere"]:
+        leave = f"down now, as no other host can take over: {', '.join(report['nowhere'])} (`ringipam drain --off`)"
+    print_change(options, report, has_changed(), "virtual addresses may come back" if options.off else leave)
+
+
+def _wait_until_moved(daemon: Client, here: str, mine: Collection[str], nowhere: Collection[str]) -> None:
+    """If the daemon ends before another host has a group, the voters go on waiting for it."""
+    for _ in range(round(LEAVE_S / LOOK_S)):
+        moving = (group for group in daemon.groups()["groups"] if group["group"] not in nowhere)
+        if all(group["host"] != here and (group["host"] or group["group"] not in mine) for group in moving):
+            return
+        time.sleep(LOOK_S)
+    raise RequestTimeoutError("some virtual addresses have not moved yet: see `ringipam groups`, and repeat it")

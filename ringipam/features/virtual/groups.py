@@ -182,13 +182,15 @@ class Groups(Part):
         """Return until when an address may be up."""
         if group.mode == AVAILABLE:
             return self.effects.now + HOLD_MS
-        found = self._was_available.get(name, 0) + ASKED_MS if address in self._present else 0
+        until_ms = 0
+        if address in self._present:
+            until_ms = self._was_available.get(name, 0) + ASKED_MS
         for number, answers in self._answers.get(address, {}).items():
             able, majority = self._voters.majority_of(self._sets[number])
             times = sorted((sent for voter, sent in answers.items() if voter in able), reverse=True)
             if len(times) >= majority:
-                found = max(found, times[majority - 1] + HOLD_MS)
-        return found
+                until_ms = max(until_ms, times[majority - 1] + HOLD_MS)
+        return until_ms
 
     # ── beats ────────────────────────────────────────────────────────────────────────────────────
 
@@ -239,7 +241,9 @@ class Groups(Part):
     def _contested(self, name: str) -> list[int]:
         """Return the addresses of a group that voters decide about."""
         group = self._settings[name]
-        return [at for at, _ in self._virtual.usable(name, group)] if group.mode != AVAILABLE else []
+        if group.mode == AVAILABLE:
+            return []
+        return [at for at, _ in self._virtual.usable(name, group)]
 
     def _supported(self, voter: str, message: Support) -> None:
         """An answer counts from the time when its beat was sent, and only for the set that the beat named."""
@@ -485,7 +489,8 @@ class Groups(Part):
     def look_around(self) -> None:
         alive = frozenset(self.others())
         self._holders = {name: peer for peer in sorted(alive) for name in self._serving(peer).holds}
-        self._returned += bool(alive - self._alive)
+        if alive - self._alive:
+            self._returned += 1
         self._alive = alive
         for name in self._settings:
             holder = self.me if self.has(name) else self._holder(name)

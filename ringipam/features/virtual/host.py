@@ -15,7 +15,7 @@ from ringipam.api.leases import ClaimAddress
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner
 from ringipam.features.virtual.collector import collect_neighbours
-from ringipam.features.virtual.requests import KeepGroups, ReadGroups
+from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups, ReadGroups
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, now_s, running
 from ringipam.kernel.addresses import (
@@ -118,7 +118,10 @@ class GroupKeeper:
             with going_on():  # otherwise the addresses end by themselves
                 await self._read_groups()
                 await self._keep()
-            await (trio.sleep(KEEP_S) if self._groups or self._up else self._rest())
+            if self._groups or self._up:
+                await trio.sleep(KEEP_S)
+            else:
+                await self._rest()
 
     async def _rest(self) -> None:
         """Wait for a group. Until then, there is little to look after."""
@@ -134,7 +137,9 @@ class GroupKeeper:
         self._has_old_plan = False
         if plan.version == self._plan_version:
             return
-        self._plan_version, before, self._groups = plan.version, self._groups, plan.groups
+        before = self._groups
+        self._plan_version = plan.version
+        self._groups = plan.groups
         self._cut_for = None
         self._failed.clear()
         self._delay_s.clear()
@@ -150,28 +155,25 @@ class GroupKeeper:
     async def _keep(self) -> None:
         """Report what is configured, and configure what the core allows. Its times count from before the question."""
         asked_s = now_s()
-        announcements, there = self._host.announcements, self._host.table.read()
-        announcements.check_links()
-        if there is not self._cut_for:
-            self._cut_for, self._cut = there, cut_off(links(self._netlink)) if self._groups else set()
+        there = self._host.table.read()
+        self._check_links(there)
         is_up = cache(lambda device: device not in self._cut and is_running(self._netlink, device))
         up = {place.address: place.device for place in self._up}
         devices = _devices(self._netlink, self._groups.values(), there, up, is_up)
-        announcements.devices = {*devices.values(), *up.values()} - {0}
-        tagged = {one.interface for one in there if one.tag == VIRTUAL}
+        self._host.announcements.devices = {*devices.values(), *up.values()} - {0}
+        tagged = {configured.interface for configured in there if configured.tag == VIRTUAL}
         present = {place.address for place in tagged}
         if not keeps_tags():
-            present |= {one.interface.address for one in there} & devices.keys()
+            present |= {configured.interface.address for configured in there} & devices.keys()
         self._find_unfit(devices, is_up)
-        # A group that waits for an interface would be up before the core knows that it can search there.
-        fitting = ((address, device) for address, device in devices.items() if device and is_up(device))
-        self._fitting_s = {place: self._fitting_s.get(place, asked_s) for place in fitting}
-        near = frozenset(at for (at, _), up_s in self._fitting_s.items() if self._host.surroundings.has_looked(up_s))
+        near = self._find_near(devices, is_up, asked_s)
+
         verb = KeepGroups(frozenset(present), tuple(sorted(self._unfit)), self._partly | self._unfit, near)
         answer = await answer_to(self._host.node, verb)
         if not {name for name, *_ in answer.up} <= self._groups.keys():
             self._has_old_plan = True  # a group was created or renamed: read the plan first
             return
+
         # If the plan names an interface that is missing, an address stays on the one that it has.
         devices = {address: device or up.get(address, 0) for address, device in devices.items()}
         wanted = {
@@ -179,34 +181,68 @@ class GroupKeeper:
             for name, address, prefix_len, left_ms in answer.up
             if devices.get(address)  # 0 if the interface is missing, and nothing if the group is new
         }
-        before, allowed = set(self._up.values()), {name for name, _ in wanted.values()}
+        self._note_allowed({name for name, _ in wanted.values()})
+        self._configure(wanted, self._removable(tagged, devices), there)
+        self._start_leasing(answer, near)
+        if answer.returned != self._returned:
+            self._returned = answer.returned
+            self._host.announcements.repeat()
+
+    def _check_links(self, there: Sequence[Present]) -> None:
+        """Notice links that have changed, and bridges whose cards are down."""
+        self._host.announcements.check_links()
+        if there is not self._cut_for:
+            self._cut = cut_off(links(self._netlink)) if self._groups else set()
+            self._cut_for = there
+
+    def _find_near(self, devices: Mapping[int, int], is_up: Callable[[int], bool], asked_s: float) -> frozenset[int]:
+        """Return the addresses whose interface is up, and has been looked at since it came up.
+
+        Otherwise a group that waits for an interface would be up before the core knows that it can search there.
+        """
+        fitting = ((address, device) for address, device in devices.items() if device and is_up(device))
+        self._fitting_s = {place: self._fitting_s.get(place, asked_s) for place in fitting}
+        return frozenset(at for (at, _), up_s in self._fitting_s.items() if self._host.surroundings.has_looked(up_s))
+
+    def _note_allowed(self, allowed: set[str]) -> None:
+        """Tell the hooks which groups are about to come and go."""
         self._tell("going_up", allowed - self._allowed)
         self._tell("going_down", self._allowed - allowed)
         self._allowed = allowed
-        unplanned = {place for place in tagged if place.address not in devices}
+
+    def _removable(self, tagged: set[Interface], planned: Collection[int]) -> set[Interface]:
+        """Return the tagged addresses that this daemon may remove. One outside the plan may be another daemon's."""
         if now_s() < self._leftover_until_s:  # of the process before: the core can still renew them, and they end soon
-            tagged = set()
-        elif unplanned and not self._host.presence.is_alone():
-            tagged -= unplanned
-        self._remove((tagged | self._up.keys()) - wanted.keys())  # the kernel has ended some
+            return set()
+        unplanned = {place for place in tagged if place.address not in planned}
+        if unplanned and not self._host.presence.is_alone():
+            return tagged - unplanned
+        return tagged
+
+    def _configure(
+        self, wanted: Mapping[Interface, tuple[str, float]], removable: set[Interface], there: Sequence[Present]
+    ) -> None:
+        """Remove, add and renew addresses, and tell the hooks. `wanted` has the group of each, and when it ends."""
+        before = set(self._up.values())
+        self._remove((removable | self._up.keys()) - wanted.keys())  # the kernel has ended some
         for place in preceding(there) & wanted.keys() & self._up.keys():
             delete_address(self._netlink, *place)
             self._until_s[place] = 0.0
         for place, (name, until_s) in wanted.items():
             self._put(place, name, until_s, there)
             if place in self._up:
-                announcements.put(place, self._until_s[place], self._groups[name].listed)
+                self._host.announcements.put(place, self._until_s[place], self._groups[name].listed)
         after = set(self._up.values())
         self._tell("up", after - before)
         self._tell("down", before - after)
+
+    def _start_leasing(self, answer: GroupsToKeep, near: frozenset[int]) -> None:
+        """Forget the refusals that have ended, and ask for the missing leases if that is due."""
         unleased = {holder.partition(":")[2] for holder, _, _ in answer.unleased}
         self._refused = {name: why for name, why in self._refused.items() if name in unleased}
         if answer.unleased and now_s() >= self._lease_due_s and len(near) == len(self._fitting_s):
             self._lease_due_s = now_s() + LEASE_S
             self._nursery.start_soon(self._lease, answer.unleased, near)
-        if answer.returned != self._returned:
-            self._returned = answer.returned
-            announcements.repeat()
 
     def _find_unfit(self, devices: Mapping[int, int], is_up: Callable[[int], bool]) -> None:
         """Find the groups that this host cannot have: their check fails, or no address can be configured."""
@@ -236,7 +272,7 @@ class GroupKeeper:
         self._refused = {}
         for holder, address, prefix_len in new:
             try:
-                if address in near or any(one.at == address for one in await leases_of(self._host.node, holder)):
+                if address in near or any(lease.at == address for lease in await leases_of(self._host.node, holder)):
                     await self._host.node.ask(ClaimAddress(holder, address, prefix_len, LEASE_MS))
             except RingIpamError as error:
                 self._refused[holder.partition(":")[2]] = error.message
@@ -289,17 +325,17 @@ def _devices(
     If there are several, a running one is taken, and none is left without need. `up` has the present interfaces.
     """
     near = networks(there)
-    found: dict[int, int] = {}
+    devices: dict[int, int] = {}
     for address, _, name in (place for group in groups for place in group.placed):
-        found[address] = 0
+        devices[address] = 0
         if name:
             with suppress(OSError):
-                found[address] = index_of(netlink, name)
+                devices[address] = index_of(netlink, name)
         else:
             fitting = [
                 (network.size, not is_up(device), device != up.get(address), device)
                 for network, device in near
                 if address in network.range
             ]
-            found[address] = min(fitting)[-1] if fitting else 0
-    return found
+            devices[address] = min(fitting)[-1] if fitting else 0
+    return devices

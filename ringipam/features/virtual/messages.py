@@ -25,15 +25,15 @@ VOTERS_MAX = 16
 GROUP_ADDRESSES_MAX = 4_000
 
 
-def _put_addresses(_: PeerTable, found: tuple[int, ...]) -> list[int]:
-    return [at - before for before, at in pairwise((0, *found))]
+def _put_addresses(_: PeerTable, addresses: tuple[int, ...]) -> list[int]:
+    return [at - before for before, at in pairwise((0, *addresses))]
 
 
 def _read_addresses(reader: Reader) -> tuple[int, ...]:
-    found = tuple(accumulate(wide.read(reader) for _ in range(reader.length(GROUP_ADDRESSES_MAX))))
-    if found and found[-1] > limits.ADDRESS_MAX:
-        raise PeerError(f"malformed message: not an address: {found[-1]}")
-    return found
+    addresses = tuple(accumulate(wide.read(reader) for _ in range(reader.length(GROUP_ADDRESSES_MAX))))
+    if addresses and addresses[-1] > limits.ADDRESS_MAX:
+        raise PeerError(f"malformed message: not an address: {addresses[-1]}")
+    return addresses
 
 
 Addresses = Annotated[tuple[int, ...], Kind(_read_addresses, _put_addresses)]

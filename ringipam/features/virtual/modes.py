@@ -82,15 +82,15 @@ class Modes(GroupPlans):
 
         That is also noted when a group gets it again, as it may have lost it before its start was heard of.
         """
-        found = {}
+        documents = {}
         for name in {**self.shared.plan.group, **plan.group}:
             placed = plan.group[name].placed if name in plan.group else ()
             stays = {address_text(at) for at, *_ in placed if self.shared.group_at.get(at) == name}
             mode, *had = self.unleased.searched(name) or [""]
             if lost := [address for address in had if address not in stays]:
                 left = [address for address in had if address in stays]
-                found[f"{SEARCHED}{name}"] = " ".join([mode, *left, GONE, *lost])
-        return found
+                documents[f"{SEARCHED}{name}"] = " ".join([mode, *left, GONE, *lost])
+        return documents
 
     def _grows(self, asked: Plan, plan: Plan) -> dict[str, str]:
         """What to note of the groups whose mode was chosen for the operator, or that have one by his word now."""
@@ -101,9 +101,8 @@ class Modes(GroupPlans):
             for name, group in plan.group.items()
             if name not in known and not asked.group[name].mode and group.mode == AVAILABLE
         }
-        return {f"{GROWS}{name}": "" for name in self._growing if name not in grows} | {
-            f"{GROWS}{name}": "1" for name in grows
-        }
+        ended = {f"{GROWS}{name}": "" for name in self._growing if name not in grows}
+        return ended | {f"{GROWS}{name}": "1" for name in grows}
 
     def _check_modes(self, plan: Plan) -> None:
         """Refuse a change of mode while a host that does not hear of it may go on with the addresses as before.
@@ -127,7 +126,7 @@ class Modes(GroupPlans):
                     " available: start it again, or remove it if it is off for good"
                 )
             leases = filter(None, (self.register.at(at) for at, *_ in group.placed))
-            needs_all = any(one.is_passed and one.mode == MAJORITY for one in leases)
+            needs_all = any(lease.is_passed and lease.mode == MAJORITY for lease in leases)
             if silent and needs_all and known is not None and (known.mode, group.mode) == (MAJORITY, AVAILABLE):
                 raise NotReadyError(
                     f"group {name}: {', '.join(silent)} cannot be reached, and may know an address of it under a former"
@@ -137,7 +136,9 @@ class Modes(GroupPlans):
     def _check_owners(self, plan: Plan) -> None:
         """Refuse a change that takes an address down until its owner, who cannot do so now, has changed the lease."""
         for name, group in plan.group.items():
-            for address, *_ in group.placed if group != self.shared.plan.group.get(name) else ():
+            if group == self.shared.plan.group.get(name):
+                continue
+            for address, *_ in group.placed:
                 lease, owner = self.register.at(address), self.possession.ring.at(address).owner
                 if lease is not None and lease.class_ == GROUP and (why := self._obstacle(owner, lease, name, group)):
                     raise NotReadyError(f"group {name}: {name_of(owner)} owns {lease.address} and {why}")
@@ -168,8 +169,9 @@ class Modes(GroupPlans):
         """Decide the mode of new groups: a majority needs three hosts."""
         known = self.shared.plan.group
         usual: Literal["majority", "available"] = "majority" if self._has_three_hosts else "available"
-        groups = {
-            name: group if group.mode else replace(group, mode=known[name].mode if name in known else usual)
-            for name, group in plan.group.items()
-        }
+        groups = dict(plan.group)
+        for name, group in plan.group.items():
+            if not group.mode:
+                mode = known[name].mode if name in known else usual
+                groups[name] = replace(group, mode=mode)
         return replace(plan, group=groups)

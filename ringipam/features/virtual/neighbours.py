@@ -26,14 +26,15 @@ class NeighbourExchange(Part):
         return {ShareNeighbours: self._share}
 
     def _told(self, _: str, message: Neighbours) -> None:
-        for one in message.known[: KNOWN_MAX - len(self._known)]:
-            self._known[one.address] = one, self.effects.now
+        for neighbour in message.known[: KNOWN_MAX - len(self._known)]:
+            self._known[neighbour.address] = neighbour, self.effects.now
 
     def _share(self, request: int, verb: ShareNeighbours) -> None:
-        for peer in self.members.others() if verb.news else ():
-            member = self.members.get(peer)
-            if member is not None and member.serving is not None and self.members.reachable(peer):
-                self.effects.send(peer, Neighbours(verb.news))
+        if verb.news:
+            for peer in self.members.others():
+                member = self.members.get(peer)
+                if member is not None and member.serving is not None and self.members.reachable(peer):
+                    self.effects.send(peer, Neighbours(verb.news))
         recent = self.effects.now - FORGET_MS
         self._known = {at: known for at, known in self._known.items() if known[1] > recent}
-        self.effects.reply(request, KnownNeighbours([one for one, _ in self._known.values()]))
+        self.effects.reply(request, KnownNeighbours([neighbour for neighbour, _ in self._known.values()]))

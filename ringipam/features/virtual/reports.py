@@ -100,24 +100,26 @@ class GroupReports(Part):
 
     def warnings(self) -> list[str]:
         """A drain, the groups that no host can have as a whole, and those whose mode does not hold yet."""
-        found = []
+        warnings = []
         if self._groups.drained(self.me):
-            found.append("this host is drained, and takes no virtual addresses: `ringipam drain --off` ends that")
-        hosts = ", ".join(self.members.title(one) for one in self.members.others() if not self.members.reachable(one))
+            warnings.append("this host is drained, and takes no virtual addresses: `ringipam drain --off` ends that")
+        hosts = ", ".join(
+            self.members.title(peer) for peer in self.members.others() if not self.members.reachable(peer)
+        )
         for name, group in self.shared.plan.group.items():
             able = self._groups.able(name, group)
             if reason := self._never_up(name, group):
-                found.append(f"no host may take the group {name}: {reason}")
+                warnings.append(f"no host may take the group {name}: {reason}")
             if not able or self._groups.has_only_a_part(able[0], name):
                 reasons = "; ".join(f"{host}: {why}" for host, why in self._problems(name, group).items())
                 if reasons:
-                    found.append(f"no host can have the whole group {name}: {reasons}")
+                    warnings.append(f"no host can have the whole group {name}: {reasons}")
             if hosts and self._virtual.rules.is_changing(group):
-                found.append(
+                warnings.append(
                     f"the group {name} can be up twice until {hosts} has confirmed its change to mode majority"
                 )
-            found += self._on_hosts(name, group)
-        return found
+            warnings += self._on_hosts(name, group)
+        return warnings
 
     def _on_hosts(self, name: str, group: Group) -> list[str]:
         """Warn of hosts that have an address of a group as their own.
@@ -162,9 +164,10 @@ class GroupReports(Part):
         return self._first_start.refusal(address)
 
     def _why(self, name: str, group: Group, host: str, best: str) -> str:
-        for address, *_ in group.placed if not host else ():
-            if refusal := self._cannot_lease(name, self._groups.best(name, group), address):
-                return refusal
+        if not host:
+            for address, *_ in group.placed:
+                if refusal := self._cannot_lease(name, self._groups.best(name, group), address):
+                    return refusal
         if reason := self._never_up(name, group):
             return reason
         if not host and self._virtual.rules.verifies:

@@ -36,7 +36,15 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
     first_start = FirstStart(state, peer.explaining, is_next)
     virtual.rules.has_no_holder = first_start.is_free
     return [
-        *(virtual, FirstVoters(state, peer.election), voters, supporter, groups, modes, first_start),
+        virtual,
+        FirstVoters(state, peer.election),
+        voters,
+        supporter,
+        groups,
+        modes,
+        first_start,
         GroupReports(state, groups, voters, virtual, first_start),
-        *(GroupLeases(state, peer.lasting), NeighbourExchange(state), PlannedGroups(state)),
+        GroupLeases(state, peer.lasting),
+        NeighbourExchange(state),
+        PlannedGroups(state),
     ]

@@ -49,7 +49,7 @@ class Supporter(Part):
         if beat.voters == voters.number and self.me not in voters.members:
             return None
         if len(self._supported) > ADDRESSES_MAX:
-            self._supported = {at: one for at, one in self._supported.items() if one.until_ms > now}
+            self._supported = {at: support for at, support in self._supported.items() if support.until_ms > now}
         has_other_groups = beat.groups not in (b"", self.shared.hash_of((GROUP_PREFIX,)))
         refused, left_ms = [], 0
         for address in beat.addresses:
@@ -59,7 +59,8 @@ class Supporter(Part):
             is_doubtful = has_other_groups and is_new and may_have_left_group(self, address, sender)
             if others or is_doubtful or (known is None and len(self._supported) > ADDRESSES_MAX):
                 refused.append(address)
-                left_ms = max(left_ms, known.until_ms - now if known is not None else 0)
+                if known is not None:
+                    left_ms = max(left_ms, known.until_ms - now)
                 continue
             latest, until_ms = beat.number, now + beat.support_ms
             if known is not None and known.peer == sender:  # an earlier beat may have asked for longer support

@@ -43,7 +43,11 @@ def first_voters(founders: tuple[str, ...]) -> DocumentVersion:
 
 def _wanted_size(hosts: int) -> int:
     """Two voters would be worse than one, as both would be needed."""
-    return 5 if hosts >= 5 else 3 if hosts >= 3 else 1
+    if hosts >= 5:
+        return 5
+    if hosts >= 3:
+        return 3
+    return 1
 
 
 @dataclass(slots=True)
@@ -98,7 +102,9 @@ class Voters(Part):
             self._learn(VoterSet(versions[0].number, members))
 
     def _learn(self, voters: VoterSet) -> None:
-        self._current, self._learnt_ms, self._proposal = voters, self.effects.now, None
+        self._current = voters
+        self._learnt_ms = self.effects.now
+        self._proposal = None
 
     def _told(self, _: str, message: NewerVoters) -> None:
         if message.voters.number > self.current.number:

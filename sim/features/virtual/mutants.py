@@ -151,7 +151,8 @@ MUTANTS = (
         "voter-leaves-first",
         13,
         Edit(Voters._asked, "self.may_answer() and ", ""),
-        Edit(Voters._learn, "self.effects.now, None", "self.effects.now if self._current.number else 0, None"),
+        Edit(Voters._learn, "self._current = voters", "had_voters = self._current.number\n    self._current = voters"),
+        Edit(Voters._learn, "= self.effects.now", "= self.effects.now if had_voters else 0"),
     ),
     _explored(
         "V4",
@@ -187,9 +188,9 @@ MUTANTS = (
         4,
         Edit(
             Voters._learn,
-            "self._current, self._learnt_ms",
+            "self._current = voters",
             "self.silent_until_ms = self.effects.now + SUPPORT_MS * (self.me not in self._current.members)\n"
-            "    self._current, self._learnt_ms",
+            "    self._current = voters",
         ),
         found="no set has a majority",
     ),
@@ -261,7 +262,7 @@ TESTED = (
         "V2",
         "new-address-without-voters",
         "A group that has just changed to mode `majority` brings a new address up without the voters.",
-        Edit(Groups._until, " if address in self._present else 0", ""),
+        Edit(Groups._until, "if address in self._present:", "if True:"),
     ),
     caught_by_tests(
         "S12",
