@@ -39,22 +39,22 @@ def add_commands(commands: Commands) -> None:
 
 
 def _addresses(options: Namespace) -> None:
-    found = client(options).perform(ShowSpares)
+    report = client(options).perform(ShowSpares)
     if options.json:
-        print_json(found)
-    elif not found["addresses"]:
+        print_json(report)
+    elif not report["addresses"]:
         print("no spare addresses: they come some seconds after `ringipam apply` of a pool with `standby`")
     else:
         rows = []
-        for one in found["addresses"]:
-            used_by = "; ".join(filter(None, (" ".join(one["used_by"]), one["problem"])))
-            rows.append((one["address"], one["pool"], one["state"], one["since"], used_by))
+        for spare in report["addresses"]:
+            used_by = "; ".join(filter(None, (" ".join(spare["used_by"]), spare["problem"])))
+            rows.append((spare["address"], spare["pool"], spare["state"], spare["since"], used_by))
         print_table(("ADDRESS", "POOL", "STATE", "SINCE", "USED BY"), rows)
 
 
 def _use(options: Namespace) -> None:
     def marks() -> object:
-        return [one["labels"].get(MARKED) for one in daemon.why(options.address)["leases"]]
+        return [lease["labels"].get(MARKED) for lease in daemon.why(options.address)["leases"]]
 
     daemon = client(options)
     has_changed = watching(options, marks)

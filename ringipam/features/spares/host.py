@@ -129,14 +129,16 @@ class SpareKeeper:
         """This host has spare addresses from an earlier start, and can no longer look after them."""
 
     def warnings(self) -> list[str]:
-        found = [f"{address_text(one)} is still used here, but not leased: stop that service" for one in self._left]
-        found += [f"no spare address of the pool {name}: {why}" for name, why in sorted(self._refused.items())]
+        warnings = [
+            f"{address_text(address)} is still used here, but not leased: stop that service" for address in self._left
+        ]
+        warnings += [f"no spare address of the pool {name}: {why}" for name, why in sorted(self._refused.items())]
         if self._has_stranded:
-            found.append(
+            warnings.append(
                 "this host cannot remove its spare addresses, so it cannot leave: start it without --voter, and with"
                 " the capabilities CAP_NET_ADMIN and CAP_NET_RAW"
             )
-        return found + [
+        return warnings + [
             f"the spare address {address_text(first)} is not ready: {why}" for first, why in self._problems.items()
         ]
 
@@ -145,13 +147,13 @@ class SpareKeeper:
         first = self._watched
         try:
             with Netlink(NETLINK_SOCK_DIAG) as sockets:
-                used = [one for one in used_addresses(sockets) if one.address in first]
+                used = [use for use in used_addresses(sockets) if use.address in first]
         except OSError as error:
             raise NotReadyError(f"cannot tell which addresses are used: {error.strerror}") from None
-        processes = await trio.to_thread.run_sync(processes_of, {one.inode for one in used})
+        processes = await trio.to_thread.run_sync(processes_of, {use.inode for use in used})
         users: dict[int, set[str]] = {}
-        for one in used:
-            users.setdefault(first[one.address], set()).add(processes.get(one.inode, "a process"))
+        for use in used:
+            users.setdefault(first[use.address], set()).add(processes.get(use.inode, "a process"))
         answer = await answer_to(self._host.node, Leases(where=LeaseFilter(id=f"{SPARE}*")))
         return AddressesReport(
             [
@@ -191,7 +193,7 @@ class SpareKeeper:
             self._told = None
         if (there := self._host.table.read()) is not self._present:
             self._present, self._networks = there, networks(there)
-            self._there = {one.interface for one in self._present if one.tag == kernel.SPARE}
+            self._there = {present.interface for present in self._present if present.tag == kernel.SPARE}
         self._announcements.check_links()
         now = trio.current_time()
         used = self._look(now)
@@ -201,16 +203,17 @@ class SpareKeeper:
         if told == self._told and now < self._ask_s:
             return
         self._ask_s = next_round_s(ASK_S)
-        configured = frozenset(one.address for one in self._there)
+        configured = frozenset(interface.address for interface in self._there)
         answer = await answer_to(self._host.node, KeepSpares(configured, *seen))
         state = answer.places, answer.claimed, answer.down, self._present
         self._told = told if state == self._done_for else None
         self._tests = answer.tests
         if state != self._done_for:
-            self._set_places([Spare(*one) for one in answer.places])
+            self._set_places([Spare(*place) for place in answer.places])
             self._watch(answer.down)
             is_done = self._configure([*answer.claimed, *(at for span in answer.down for at in range(*span))])
-            self._has_begun, self._done_for = True, state if is_done else None
+            self._has_begun = True
+            self._done_for = state if is_done else None
         if answer.wanted and not self._is_leasing:
             self._is_leasing = True
             self._nursery.start_soon(self._lease, answer.wanted)
@@ -222,14 +225,14 @@ class SpareKeeper:
         if not self._watched:
             return frozenset()
         is_due = now >= self._look_s
-        found = {self._watched.get(one.address) for one in used_addresses(self._sockets, connections=is_due)}
-        used = frozenset(first for first in found if first is not None) - self._reserved  # their test uses these
+        firsts = {self._watched.get(use.address) for use in used_addresses(self._sockets, connections=is_due)}
+        used = frozenset(first for first in firsts if first is not None) - self._reserved  # their test uses these
         if is_due:
             self._look_s, self._used = now + CONNECTED_S, used
         return used | self._used
 
     def _set_places(self, places: Iterable[Spare]) -> None:
-        there = {one.address for one in self._there}
+        there = {interface.address for interface in self._there}
         former = {address: first for address, first in self._first.items() if address in there}
         self._places = {place.first: place for place in places}
         self._first = former | {at: first for first, place in self._places.items() for at in place.addresses}
@@ -252,16 +255,18 @@ class SpareKeeper:
         Returns False if an address has to stay for now, as a service uses it, or it may be another daemon's.
         """
         belong = {address for place in self._places.values() for address in place.addresses} | {*leased}
-        ended = [one for one in self._there if one.address not in belong]
+        ended = [interface for interface in self._there if interface.address not in belong]
         is_shared = bool(ended) and not self._host.presence.is_alone()
         if is_shared:
-            ended = [one for one in ended if one.address in self._first]
-        used = {one.address for one in used_addresses(self._sockets)} if ended else set()
-        self._left = sorted(one.address for one in ended if one.address in used)  # else a service would lose it
-        for one in ended:
-            if one.address not in used:
-                self._announcements.remove(one)
-                delete_address(self._host.table.netlink, *one)
+            ended = [interface for interface in ended if interface.address in self._first]
+        used = {use.address for use in used_addresses(self._sockets)} if ended else set()
+        self._left = sorted(
+            interface.address for interface in ended if interface.address in used
+        )  # else a service would lose it
+        for interface in ended:
+            if interface.address not in used:
+                self._announcements.remove(interface)
+                delete_address(self._host.table.netlink, *interface)
         for first, place in self._places.items():
             wanted = self._interfaces(place)
             is_new = first in self._reserved and first not in self._confirmed and first not in self._foreign
@@ -270,8 +275,8 @@ class SpareKeeper:
                     self._tries[first] = trio.CancelScope()
                     self._nursery.start_soon(self._try, place)
             else:
-                for one in wanted:
-                    self._announcements.put(one)
+                for interface in wanted:
+                    self._announcements.put(interface)
         return not (self._left or is_shared)
 
     def _interfaces(self, place: Spare) -> list[Interface]:
@@ -298,8 +303,10 @@ class SpareKeeper:
         wanted = self._interfaces(place)
         if not wanted:
             return self._note(place, f"this host has no address in the network of the pool {place.pool}")
-        missing = [one for one in wanted if one not in self._there]
-        problem, owner, began_s = "", "", trio.current_time()
+        missing = [interface for interface in wanted if interface not in self._there]
+        problem = ""
+        owner = ""
+        began_s = trio.current_time()
         try:
             if missing and not is_connected(self._host.table.netlink, missing[0].device):  # nobody could object
                 return self._note(place, "its interface has no carrier")
@@ -307,9 +314,9 @@ class SpareKeeper:
             if not owner and place.state == RESERVED and place.pool in self._tests:
                 problem = await self._test(wanted, *self._tests[place.pool])
                 if not problem and (not missing or trio.current_time() > began_s + SEARCHED_S):
-                    for one in wanted:  # else a second card of this host would answer
-                        delete_address(self._host.table.netlink, *one)
-                        self._announcements.remove(one)
+                    for interface in wanted:  # else a second card of this host would answer
+                        delete_address(self._host.table.netlink, *interface)
+                        self._announcements.remove(interface)
                     owner = await self._put(wanted, wanted)
         except OSError as error:
             problem = f"the kernel refuses it: {error.strerror}"
@@ -324,19 +331,19 @@ class SpareKeeper:
         """Add the missing addresses of a place and announce all, or return who else has one."""
         if missing and (owner := await self._find_owner(missing)):
             return owner
-        for one in missing:
-            put_address(self._host.table.netlink, *one, kernel.FOREVER, self._present, kernel.SPARE)
-        for one in wanted:
-            self._announcements.put(one)
+        for interface in missing:
+            put_address(self._host.table.netlink, *interface, kernel.FOREVER, self._present, kernel.SPARE)
+        for interface in wanted:
+            self._announcements.put(interface)
         return ""
 
     async def _find_owner(self, missing: list[Interface]) -> str:
         """Return who else has one of these addresses, or ""."""
-        addresses = {one.address for one in missing}
-        if any(one.interface.address in addresses for one in self._present if one.tag != kernel.SPARE):
+        addresses = {interface.address for interface in missing}
+        if any(present.interface.address in addresses for present in self._present if present.tag != kernel.SPARE):
             return "this host itself"
-        found = await self._announcements.find_others(missing[0].device, addresses)
-        return next(iter(found.values()), "")
+        owners = await self._announcements.find_others(missing[0].device, addresses)
+        return next(iter(owners.values()), "")
 
     def _note(self, place: Spare, problem: str) -> bool:
         """Note why a place is not ready, or that it is. Returns whether it is."""
@@ -356,8 +363,8 @@ class SpareKeeper:
             problems.append(await find_problem(address, target, port, TEST_S))
 
         async with trio.open_nursery() as nursery:
-            for one in wanted:
-                nursery.start_soon(test, one.address)
+            for interface in wanted:
+                nursery.start_soon(test, interface.address)
         return max(problems)
 
     async def _lease(self, wanted: Iterable[tuple[str, str, int]]) -> None:
@@ -381,4 +388,9 @@ class SpareKeeper:
 
 def _marks(lease: Lease) -> list[str]:
     """Return who uses a spare address without a socket on this host."""
-    return list(filter(None, (lease.marked and BY_HAND, lease.foreign)))
+    marks = []
+    if lease.marked:
+        marks.append(BY_HAND)
+    if lease.foreign:
+        marks.append(lease.foreign)
+    return marks

@@ -124,7 +124,11 @@ class Spares(Part):
                 yield ConflictReport.of(lease.span, [lease], lease.state_since, advice)
 
     def warnings(self) -> Iterator[str]:
-        for lease in (one for one in self._all() if one.state == ACTIVE) if self.former.sought or self._down else ():
+        if not (self.former.sought or self._down):
+            return
+        for lease in self._all():
+            if lease.state != ACTIVE:
+                continue
             if silent := self.holders.awaited(lease, was_up=lease.lease in self._seen):
                 yield f"the spare address {lease.address} is not configured, as this host {still_asks(silent)}"
             elif lease.lease in self._down and self.ranges.of(lease.at) is None:
@@ -147,7 +151,9 @@ class Spares(Part):
             for name, pool in self.pools.all.items()
             if able and pool.standby and pool.admits(self.settings.tags)
         }
-        self._used = {one.lease for one in self._all() if one.at in (verb.used or ()) or one.lease in self._used}
+        self._used = {
+            lease.lease for lease in self._all() if lease.at in (verb.used or ()) or lease.lease in self._used
+        }
         for lease in self._all():
             self._advance(self._note_service(lease, verb), verb)
         by_pool: dict[str, list[Lease]] = {}
@@ -156,13 +162,13 @@ class Spares(Part):
         is_held_back = partial(self._rules.is_held_back, configured=verb.configured, down=self._down)
         for name, leases in by_pool.items():
             # An orderly shutdown ends services first. So an address in standby may be that of one which waits for it.
-            standby = (one for one in leases if one.state == STANDBY)
-            unawaited = [one for one in standby if not (is_held_back(one) and self._fits(one))]
+            standby = (lease for lease in leases if lease.state == STANDBY)
+            unawaited = [lease for lease in standby if not (is_held_back(lease) and self._fits(lease))]
             self._end_surplus(name, unawaited, has_looked=verb.used is not None)
         is_up = partial(self._rules.is_up, configured=verb.configured)
-        self._seen = {one.lease for one in self._all() if is_up(one) or one.lease in self._seen}
+        self._seen = {lease.lease for lease in self._all() if is_up(lease) or lease.lease in self._seen}
         # After its removal, a host that was off must not bring addresses back that others have now.
-        down = {one.lease for one in self._all() if not (is_up(one) or self._may_resume(one))}
+        down = {lease.lease for lease in self._all() if not (is_up(lease) or self._may_resume(lease))}
         self._down = set() if self.history.on_hold or self.holders.is_learning else down
         places = [
             (lease.at, lease.block.size if lease.class_ == BLOCK else 1, lease.state, spare_pool(lease.id))
@@ -230,7 +236,7 @@ class Spares(Part):
             patience_s = 0  # the host is leaving
         unused = [lease for lease in unfit if self._age_s(lease) >= patience_s]
         if has_looked and (excluded := list(filter(self._rules.is_excluded, unused))):
-            self._ending.update(self._change(one, RESERVED).lease for one in excluded)  # a device may have them
+            self._ending.update(self._change(lease, RESERVED).lease for lease in excluded)  # a device may have them
         elif not unfit:
             self._surplus_ms.pop(name, None)
         elif self.effects.now >= self._surplus_ms.setdefault(name, self.effects.now) + 1000 * patience_s and unused:
@@ -239,7 +245,7 @@ class Spares(Part):
 
     def _wanted(self, by_pool: dict[str, list[Lease]]) -> list[tuple[str, str, int]]:
         """Return the holder, pool and block length of each address that the daemon should lease."""
-        found = []
+        wanted = []
         for name, (pool, _) in self._kept.items():
             if self.effects.now < self._retry_ms.get(name, 0):
                 continue
@@ -254,8 +260,8 @@ class Spares(Part):
                 self._ids.add(holder := spare_id(name, number))
                 if holder not in taken and not self.displaced.of(holder):
                     ready += 1
-                    found.append((holder, name, pool.block))
-        return found
+                    wanted.append((holder, name, pool.block))
+        return wanted
 
     def _fits(self, lease: Lease) -> bool:
         """Whether an address is one of those that its pool has now, and may be configured."""
@@ -305,7 +311,8 @@ class Spares(Part):
             )
         if verb.on and self.members.me.standing is Standing.LEAVING:
             raise RequestError(f"this host is leaving the ring, and gives up {address_text(verb.address)}")
-        bits, bit = bits_of(lease.marked), FIRST << (verb.address - lease.at) if lease.class_ == BLOCK else WHOLE
+        bits = bits_of(lease.marked)
+        bit = (FIRST << (verb.address - lease.at)) if lease.class_ == BLOCK else WHOLE
         if verb.on:
             self._rules.check_may_mark(
                 lease, verb.address, was_up=lease.lease in self._seen, is_marked=bits & (bit | WHOLE) != 0
@@ -317,7 +324,11 @@ class Spares(Part):
             bit = WHOLE
         if verb.on and lease.state != ACTIVE:
             lease = self._change(lease, ACTIVE)
-        self.table.relabel(lease.changed({MARKED: mark_of(bits | bit if verb.on else bits & ~bit)}))
+        if verb.on:
+            bits |= bit
+        else:
+            bits &= ~bit
+        self.table.relabel(lease.changed({MARKED: mark_of(bits)}))
         if verb.on:  # the disk may be old, and its replica would replace this lease (S27)
             self._issuer.told(Leased(lease, new=False))
         self.effects.reply(request, None)

@@ -48,7 +48,7 @@ TESTED = (
         "spare addresses",
         "removed-host-brings-addresses-back",
         "A host that was removed while it was off configures addresses that others have now.",
-        Edit(Spares._keep, "(is_up(one) or ", "(True or "),
+        Edit(Spares._keep, "(is_up(lease) or ", "(True or "),
     ),
     caught_by_tests(
         "spare addresses",
