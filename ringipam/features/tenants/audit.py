@@ -66,7 +66,10 @@ class Audit:
         self._unauthorized += 1
 
     def record(self, call: Call) -> None:
-        caller, route, request, response = call.caller, call.route, call.request, call.response
+        caller = call.caller
+        route = call.route
+        request = call.request
+        response = call.response
         if route.method == "GET" and route.permission != "allocate":  # a GET with that permission forms a ring
             return
         if route.raw and not came_over_tcp():  # a call of a container runtime
@@ -105,7 +108,9 @@ def _arguments(call: Call) -> dict[str, Any]:
     path = {name: value[:TEXT_MAX] for name, value in call.path.items()}
     query = dict(parse_qsl(request.query[:TEXT_MAX], keep_blank_values=True)) if request.query else {}
     body = _body(request.body, ADMIN_BODY_MAX if call.caller.permission == "admin" else TEXT_MAX)
-    return body | query | path if call.route.form is None else body | path | query
+    if call.route.form is None:
+        return body | query | path
+    return body | path | query
 
 
 def _body(body: bytes, most: int) -> dict[str, Any]:

@@ -22,7 +22,7 @@ def may_miss_revocations(peer: Peer) -> bool:
     """Whether this host has other members but has not caught up with them since its start, or is no member any more."""
     members = peer.state.members
     has_caught_up = peer.shared.compared and TOKEN not in peer.receipts.doubted
-    return members.gone(peer.state.me) or not (has_caught_up or not members.others())
+    return members.gone(peer.state.me) or (not has_caught_up and bool(members.others()))
 
 
 class CatchingUp(Part):
@@ -45,7 +45,8 @@ class CatchingUp(Part):
             self._asking.after(AGAIN_MS)
 
     def _answered(self, unconfirmed: Unconfirmed) -> None:
-        self._differences += bool(unconfirmed.different)
+        if unconfirmed.different:
+            self._differences += 1
         others = {self.members.title(peer) for peer in self.members.others()}
         is_unheard = bool(others) and others <= {*unconfirmed.silent}
         if is_unheard or (unconfirmed.different and self._differences < DIFFERENCES_MAX):

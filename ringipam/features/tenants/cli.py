@@ -28,7 +28,7 @@ from ringipam.terminal.output import print_change, print_json, print_rows, warn
 
 if TYPE_CHECKING:
     from ringipam import Client
-    from ringipam.results import AuditLineDict
+    from ringipam.results import AuditLineDict, SharedTokenDict
 
 UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 FOLLOW_S = 0.5
@@ -70,27 +70,29 @@ def add_commands(commands: Commands) -> None:
 def _seconds(text: str) -> int:
     from ringipam.features.tenants.requests import DURATION_S_MAX  # here, so that `--help` starts sooner
 
-    found = re.fullmatch("([0-9]{1,9}) ?([smhd])", text.strip())
-    if found is None or not int(found[1]):
+    match = re.fullmatch("([0-9]{1,9}) ?([smhd])", text.strip())
+    if match is None or not int(match[1]):
         raise ArgumentTypeError(f"a time is a number above 0 with s, m, h or d, such as 90d, not {text[:40]!r}")
-    if (seconds := int(found[1]) * UNITS_S[found[2]]) > DURATION_S_MAX:
+    if (seconds := int(match[1]) * UNITS_S[match[2]]) > DURATION_S_MAX:
         raise ArgumentTypeError(f"a time is up to {DURATION_S_MAX // UNITS_S['d']:,} days, not {text!r}")
     return seconds
 
 
 def _add(options: Namespace) -> None:
-    daemon, name, tenant = client(options), typed(options.name), options.tenant and typed(options.tenant)
-    known = (one for one in daemon.tokens()["tokens"] if not one["expired"])
-    namesakes = [one for one in known if (one["name"], one["tenant"]) == (name, tenant)]
+    daemon = client(options)
+    name = typed(options.name)
+    tenant = options.tenant and typed(options.tenant)
+    known = (token for token in daemon.tokens()["tokens"] if not token["expired"])
+    namesakes = [token for token in known if (token["name"], token["tenant"]) == (name, tenant)]
     if options.if_needed and namesakes:
-        if not (same := [one for one in namesakes if one["role"] == options.role]):
+        if not (same := [token for token in namesakes if token["role"] == options.role]):
             text = f"the token {name} exists with the role {namesakes[0]['role']}: revoke it, or choose another name"
             raise InUseError(text)
         warn(f"already done: the token {name} exists, with the id {same[0]['id']}")
         print_change(options, same[0], False)
         return
     made = daemon.add_token(options.name, options.role, options.tenant, options.expires)
-    others = [one["id"] for one in namesakes]
+    others = [token["id"] for token in namesakes]
     print_change(options, {**made, "same_name": others}, True, made["token"])
     if others:
         warn(f"this is a further token called {name}, beside {', '.join(others)}: --if-needed would have made none")
@@ -99,24 +101,26 @@ def _add(options: Namespace) -> None:
 
 
 def _list(options: Namespace) -> None:
-    found = client(options).tokens()
+    report = client(options).tokens()
     if options.json:
-        print_json(found)
+        print_json(report)
         return
     rows = [
-        (
-            *(one["id"], one["name"], one["role"], one["tenant"] or "-", one["created"]),
-            (one["expires"] or "never") + (" (expired)" if one["expired"] else ""),
-        )
-        for one in found["tokens"]
+        (token["id"], token["name"], token["role"], token["tenant"] or "-", token["created"], _expiry_text(token))
+        for token in report["tokens"]
     ]
     print_rows(("ID", "NAME", "ROLE", "TENANT", "CREATED", "EXPIRES"), rows, "there are no shared tokens")
+
+
+def _expiry_text(token: SharedTokenDict) -> str:
+    expires = token["expires"] or "never"
+    return f"{expires} (expired)" if token["expired"] else expires
 
 
 def _revoke(options: Namespace) -> None:
     daemon = client(options)
     token_id = _id_meant(daemon, typed(options.token), confirmed=options.if_needed)
-    has_changed = watching(options, lambda: any(one["id"] == token_id for one in daemon.tokens()["tokens"]))
+    has_changed = watching(options, lambda: any(token["id"] == token_id for token in daemon.tokens()["tokens"]))
     revoked = daemon.revoke_token(token_id)
     print_change(options, revoked, has_changed(), f"the token {revoked['id']} is revoked on all hosts")
 
@@ -126,13 +130,13 @@ def _id_meant(daemon: Client, text: str, *, confirmed: bool) -> str:
     from ringipam.features.tenants.tokens import ID, without_secrets
 
     known = daemon.tokens()["tokens"]
-    named = [one for one in known if one["id"] == text] or [one for one in known if one["name"] == text]
-    ids = [one["id"] for one in named if not one["expired"]] or [one["id"] for one in named]
+    named = [token for token in known if token["id"] == text] or [token for token in known if token["name"] == text]
+    ids = [token["id"] for token in named if not token["expired"]] or [token["id"] for token in named]
     if not ids and (re.fullmatch(ID, text) or without_secrets(text) != text):
         return text  # it may be revoked already, and the daemon explains a whole token
     if not ids and confirmed:
-        ids = [one["id"] for one in daemon.tokens(confirmed=True)["tokens"] if one["name"] == text]
-    if ids[1:]:
+        ids = [token["id"] for token in daemon.tokens(confirmed=True)["tokens"] if token["name"] == text]
+    if len(ids) > 1:
         raise RequestError(f"{len(ids)} tokens are called {text}: name one of the ids {', '.join(ids)}")
     if not ids:
         details = {"already_done": True} if confirmed else {}

@@ -136,8 +136,11 @@ class Confinement:
         first = name or next(iter(self.pools))
         self.check_pool(first)
         family = self.pools[first].subnet.family
-        wanted = [name] if name else [one for one, pool in self.pools.items() if pool.subnet.family == family]
-        if managed := [one for one in wanted if self.pools[one].managed]:
+        if name:
+            wanted = [name]
+        else:
+            wanted = [pool_name for pool_name, pool in self.pools.items() if pool.subnet.family == family]
+        if managed := [pool_name for pool_name in wanted if self.pools[pool_name].managed]:
             return managed
         raise OutOfRangeError(f"the pool {first} is not managed: claim an address of it by hand (`ringipam claim`)")
 
@@ -186,18 +189,20 @@ class TenantAsker:
             raise ForbiddenError(NOT_LISTED)
         holder, pools = self._tenant.holder(verb.id), self._tenant.pools_for(verb.subnet, verb.pool)
         labels = _checked(verb.labels)
-        return Allocate(holder, verb.subnet, verb.timeout_ms, STATIC, labels, pool=pools[0], next_pools=(*pools[1:],))
+        return Allocate(
+            holder, verb.subnet, verb.timeout_ms, STATIC, labels, pool=pools[0], next_pools=tuple(pools[1:])
+        )
 
     def _block(self, verb: AllocateBlock) -> AllocateBlock:
         holder, pools = self._tenant.holder(verb.id), self._tenant.pools_for(verb.subnet, verb.pool)
         subnets = {name: verb.subnet or self._tenant.pools[name].subnet for name in pools}
-        pools = [name for name, one in subnets.items() if one.prefix_len <= verb.prefix_len <= one.bits - 2]
+        pools = [name for name, subnet in subnets.items() if subnet.prefix_len <= verb.prefix_len <= subnet.bits - 2]
         if not pools:
             where = " or ".join(map(str, subnets.values()))
             raise OutOfRangeError(f"there are no blocks of /{verb.prefix_len} in {where}")
         labels = _checked(verb.labels)
         return AllocateBlock(
-            holder, verb.prefix_len, verb.subnet, verb.timeout_ms, labels, pools[0], next_pools=(*pools[1:],)
+            holder, verb.prefix_len, verb.subnet, verb.timeout_ms, labels, pools[0], next_pools=tuple(pools[1:])
         )
 
     def _claim(self, verb: ClaimAddress) -> ClaimAddress:
@@ -209,7 +214,7 @@ class TenantAsker:
 
     async def _allocate_all(self, verb: AllocateAll) -> AllLeased:
         requests = tuple(map(self._allocation, verb.requests))
-        if any(lasting_class(one.id) for one in requests):
+        if any(lasting_class(request.id) for request in requests):
             raise RequestError("a user gets one address per request: send one request per subnet")
         return await self._ask(AllocateAll(requests, verb.timeout_ms))
 
@@ -221,12 +226,12 @@ class TenantAsker:
             wanted = [verb]
         else:
             held = (await self._ask(Leases(verb.id, own=verb.lease is None))).leases
-            inside = (one for one in held if verb.lease in (None, one.lease) and self._tenant.has(one.span))
-            wanted = [Release(verb.id, one.at, one.lease) for one in inside]
+            inside = (lease for lease in held if verb.lease in (None, lease.lease) and self._tenant.has(lease.span))
+            wanted = [Release(verb.id, lease.at, lease.lease) for lease in inside]
         released: list[Lease] = []
-        for one in wanted:
+        for release in wanted:
             with suppress(NotFoundError):
-                released += (await self._ask(one)).leases
+                released += (await self._ask(release)).leases
         if not released:
             own = await self._ask(Leases(own=True, where=LeaseFilter(id=verb.id)))  # only this form says `recovering`
             raise no_such_lease(verb, may_come_back=own.recovering)
@@ -238,13 +243,14 @@ class TenantAsker:
             tenant.check_pool(verb.pool)
         start, end = tenant.hull()
         holder = None if verb.id is None else tenant.holder(verb.id)
-        found = await self._ask(replace(verb, id=holder, where=verb.where._replace(id="", start=start, end=end)))
-        leases = (one for one in found.leases if tenant.has(one.span) and (not pattern or tenant.matches(one, pattern)))
+        listed = await self._ask(replace(verb, id=holder, where=verb.where._replace(id="", start=start, end=end)))
+        inside = (lease for lease in listed.leases if tenant.has(lease.span))
+        leases = (lease for lease in inside if not pattern or tenant.matches(lease, pattern))
         return LeaseList(
             tuple(leases),
-            unreachable=(SOME_HOST,) if found.unreachable else (),
-            copied=(Copied(SOME_HOST, max(one.age_s for one in found.copied)),) if found.copied else (),
-            incomplete=(SOME_HOST,) if found.incomplete else (),
+            unreachable=(SOME_HOST,) if listed.unreachable else (),
+            copied=(Copied(SOME_HOST, max(copy.age_s for copy in listed.copied)),) if listed.copied else (),
+            incomplete=(SOME_HOST,) if listed.incomplete else (),
         )
 
 

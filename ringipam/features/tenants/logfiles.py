@@ -121,7 +121,10 @@ class LogFiles:
         return await trio.to_thread.run_sync(self._read, after, since, abandon_on_cancel=True)
 
     def _read(self, after: Position, since: str) -> Page:
-        lines, size, end, earliest = [], 0, after, START + since.encode()
+        lines = []
+        size = 0
+        end = after
+        earliest = START + since.encode()
         for line, end in self._lines(after, since[:10]):
             if line >= earliest:
                 lines.append(line)

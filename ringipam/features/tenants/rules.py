@@ -123,8 +123,8 @@ class Tokens(Part):
         else:
             self.effects.reply(request, self._tokens())
 
-    def _compared(self, request: int, found: Unconfirmed) -> None:
-        if hosts := sorted({*found.silent, *found.different}):
+    def _compared(self, request: int, unconfirmed: Unconfirmed) -> None:
+        if hosts := sorted({*unconfirmed.silent, *unconfirmed.different}):
             text = f"{names_text(hosts)} may know other tokens than this host: see `ringipam peers`, and try again"
             self._showing.answer(request, NotReadyError(text, hosts=hosts))
         else:
@@ -132,15 +132,16 @@ class Tokens(Part):
 
     def _tokens(self) -> SharedTokensReport:
         contents = self.shared.contents
-        found = ((name, read_token(contents, name)) for name in contents if name.startswith(TOKEN))
-        rows = [self._report(name.removeprefix(TOKEN), token) for name, token in found if token is not None]
+        tokens = ((name, read_token(contents, name)) for name in contents if name.startswith(TOKEN))
+        rows = [self._report(name.removeprefix(TOKEN), token) for name, token in tokens if token is not None]
         rows.sort(key=lambda row: (row.tenant or "", row.name, row.created, row.id))
         return SharedTokensReport(rows)
 
     def _report(self, token_id: str, token: Token) -> SharedTokenReport:
-        times = _time(token.created), None if token.expires is None else _time(token.expires)
+        created = _time(token.created)
+        expires = None if token.expires is None else _time(token.expires)
         has_expired = token.has_expired(self.effects.date().timestamp())
-        return SharedTokenReport(token_id, token.name, token.role, token.tenant, *times, has_expired)
+        return SharedTokenReport(token_id, token.name, token.role, token.tenant, created, expires, has_expired)
 
     def _revoke(self, request: int, verb: RevokeToken) -> None:
         name = TOKEN + verb.id

@@ -49,7 +49,10 @@ def withheld(
     for tenant, entry in tenants.items():
         for name in entry.pools:
             users.setdefault(name, set()).add(tenant)
-    overlapping = {one: other for pair in overlaps(pools) for one, other in (pair, pair[::-1])}
+    overlapping = {}
+    for first, second in overlaps(pools):
+        overlapping[first] = second
+        overlapping[second] = first
     for tenant, entry in tenants.items():
         for name in entry.pools:
             if name not in pools:
