@@ -31,23 +31,32 @@ class Grid:
         counts = Counter((at - lo) >> shift for at in addresses if lo <= at < hi)
         for start, end in spans:
             first, last = max(start, lo) - lo, min(end, hi) - lo
-            for cell in range(first >> shift, ((last - 1) >> shift) + 1) if first < last else ():
-                counts[cell] += min(last, (cell + 1) << shift) - max(first, cell << shift)
+            if first < last:
+                for cell in range(first >> shift, ((last - 1) >> shift) + 1):
+                    counts[cell] += min(last, (cell + 1) << shift) - max(first, cell << shift)
         return counts
 
 
 def _leased_and_spare(grid: Grid, book: Book) -> tuple[Counter[int], Counter[int]]:
     lo, hi = grid.span
-    singles: tuple[list[int], list[int]] = [], []
-    blocks: tuple[list[Range], list[Range]] = [], []
+    singles: list[int] = []
+    blocks: list[Range] = []
+    spare_singles: list[int] = []
+    spare_blocks: list[Range] = []
     for at, lease in book:
         if lease.class_ == BLOCK:
-            blocks[lease.id.startswith(SPARE)].append(lease.span)
+            if lease.id.startswith(SPARE):
+                spare_blocks.append(lease.span)
+            else:
+                blocks.append(lease.span)
         elif lo <= at < hi:
-            singles[lease.id.startswith(SPARE)].append(at)
-    in_blocks = Intervals(sorted(blocks[0]))  # a block counts as a whole, whatever is leased inside it
-    outside = [at for at in singles[0] if at not in in_blocks] if in_blocks else singles[0]
-    return grid.count(in_blocks, outside), grid.count(blocks[1], singles[1])
+            if lease.id.startswith(SPARE):
+                spare_singles.append(at)
+            else:
+                singles.append(at)
+    in_blocks = Intervals(sorted(blocks))  # a block counts as a whole, whatever is leased inside it
+    outside = [at for at in singles if at not in in_blocks] if in_blocks else singles
+    return grid.count(in_blocks, outside), grid.count(spare_blocks, spare_singles)
 
 
 class Atlas(Survey[Tally]):
@@ -69,7 +78,10 @@ class Atlas(Survey[Tally]):
         for source, leases in self.books(absent):
             book = list(leases)
             leased, spare = _leased_and_spare(grid, book)
-            resting, doubt, strangers = self._not_issued(grid) if source.peer == self.me else (Counter[int](),) * 3
+            if source.peer == self.me:
+                resting, doubt, strangers = self._not_issued(grid)
+            else:
+                resting = doubt = strangers = Counter[int]()
             used = sorted({*leased, *spare, *resting, *doubt, *strangers})
             cells = (Cell(at, leased[at], spare[at], resting[at], doubt[at], strangers[at]) for at in used)
             yield Tally(source, tuple(cells), use_of(grid.span, book))
@@ -92,16 +104,18 @@ class Atlas(Survey[Tally]):
             for at, count in counts.items():
                 if count > most[at]:
                     cells[at].owner, most[at] = index, count
-        lasting = grid.count((), (one.address for one in self.register.within(*grid.span) if one.held))
+        lasting = grid.count((), (record.address for record in self.register.within(*grid.span) if record.held))
         of_all = (Cell(at, count, 0, 0, 0, 0) for at, count in lasting.items())
-        for one in chain(of_all, *(tally.cells for tally in tallies)):
-            if one.at < grid.cells:
-                cell = cells[one.at]
-                cell.leased = min(cell.leased + one.leased, 1 << grid.shift)  # two may have an address that is in doubt
-                cell.spare += one.spare
-                cell.resting += one.resting
+        for counted in chain(of_all, *(tally.cells for tally in tallies)):
+            if counted.at < grid.cells:
+                cell = cells[counted.at]
+                # Two hosts may have an address that is in doubt.
+                cell.leased = min(cell.leased + counted.leased, 1 << grid.shift)
+                cell.spare += counted.spare
+                cell.resting += counted.resting
                 # Several hosts may know of the same ones.
-                cell.doubt, cell.strangers = max(cell.doubt, one.doubt), max(cell.strangers, one.strangers)
+                cell.doubt = max(cell.doubt, counted.doubt)
+                cell.strangers = max(cell.strangers, counted.strangers)
         owners = [MapOwnerReport(self.members.title(peer), peer, counts.total()) for peer, counts in owned.items()]
         uses = [tally.use for tally in tallies if tally.use is not None]
         return MapReport(
@@ -116,8 +130,10 @@ class Atlas(Survey[Tally]):
         )
 
     def _owned(self, grid: Grid) -> dict[str, Counter[int]]:
+        if not self.possession.cluster:
+            return {}
         spans: dict[str, list[tuple[int, int]]] = {}
-        for start, end, claim in self.possession.ring.segments(*grid.span) if self.possession.cluster else ():
+        for start, end, claim in self.possession.ring.segments(*grid.span):
             if claim.owner:
                 spans.setdefault(claim.owner, []).append((start, end))
         return {peer: grid.count(spans[peer]) for peer in sorted(spans)}

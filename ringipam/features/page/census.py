@@ -28,7 +28,9 @@ def _is_block(lease: Lease) -> bool:
 
 def use_of(span: Range, book: Iterable[tuple[int, Lease]]) -> Use:
     """A container with several addresses counts once, if they have the same id."""
-    (lo, hi), ids, in_blocks = span, set(), 0
+    lo, hi = span
+    ids = set()
+    in_blocks = 0
     for at, lease in book:
         if lease.class_ != BLOCK:
             if lo <= at < hi and is_container(lease):
@@ -39,9 +41,11 @@ def use_of(span: Range, book: Iterable[tuple[int, Lease]]) -> Use:
 
 
 def _in_networks(networks: Networks, book: Iterable[tuple[int, Lease]]) -> tuple[InNetwork, ...]:
+    if not networks:
+        return ()
     ids: defaultdict[str, set[str]] = defaultdict(set)
     blocks: Counter[str] = Counter()
-    for at, lease in book if networks else ():
+    for at, lease in book:
         if name := networks.of(at):
             if is_container(lease):
                 ids[name].add(lease.id)
@@ -67,10 +71,14 @@ class OwnCensus:
 
     def __call__(self) -> Census:
         part, networks = self._part, self.networks
-        ranges, commit, now = tuple(part.ranges.all), part.history.commits.number, part.effects.now
+        ranges = tuple(part.ranges.all)
+        commit = part.history.commits.number
+        now = part.effects.now
         if self._places != (ranges, networks) or (commit != self._commit and now >= self._next_ms):
             book = list(part.leases.by_address())
             uses = tuple(use_of(whole.range, book) for whole in ranges)
             self._census = Census(uses, _in_networks(networks, book))
-            self._places, self._commit, self._next_ms = (ranges, networks), commit, now + len(book) // LEASES_PER_MS
+            self._places = (ranges, networks)
+            self._commit = commit
+            self._next_ms = now + len(book) // LEASES_PER_MS
         return self._census

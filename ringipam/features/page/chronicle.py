@@ -96,7 +96,7 @@ class Chronicle(Part):
         if self._plan is not self.shared.plan:
             self._plan, kinds = self.shared.plan, (POOL_PREFIX, GROUP_PREFIX, ABOUT, *table_prefixes())
             plan = {name: text for name, text in self.shared.contents.items() if name.startswith(kinds)}
-        return _Known(standings, {one: self.pools.closed.get(one, "open") for one in self.ranges.all}, plan)
+        return _Known(standings, {cidr: self.pools.closed.get(cidr, "open") for cidr in self.ranges.all}, plan)
 
     def _log(self, kind: str, text: str) -> None:
         self.effects.log("info", text, kind=kind)
@@ -107,13 +107,14 @@ class Chronicle(Part):
         changed = ((now, self.members.title(peer)) for peer, now in after.items() if before.get(peer) is not now)
         for standing, hosts in _grouped(changed).items():
             kind, text = STANDINGS[standing]
-            self._log(kind, f"{names_text(hosts, NAMES_MAX)} {text.format(was='were' if hosts[1:] else 'was')}")
+            was = "were" if len(hosts) > 1 else "was"
+            self._log(kind, f"{names_text(hosts, NAMES_MAX)} {text.format(was=was)}")
 
     def _log_ranges(self, before: Mapping[Cidr, str], after: Mapping[Cidr, str]) -> None:
-        changed = [("added", str(one)) for one in after if one not in before]
-        changed += [(state, str(one)) for one, state in after.items() if state != before.get(one, "open")]
+        changed = [("added", str(cidr)) for cidr in after if cidr not in before]
+        changed += [(state, str(cidr)) for cidr, state in after.items() if state != before.get(cidr, "open")]
         for state, ranges in _grouped(changed).items():
-            was, is_ = ("were", "are") if ranges[1:] else ("was", "is")
+            was, is_ = ("were", "are") if len(ranges) > 1 else ("was", "is")
             what = {"added": f"{was} added", "open": f"{was} restored"}.get(state, f"{is_} {state}")
             self._log("range", f"{_named('range', ranges)} {what}")
 
@@ -123,8 +124,7 @@ class Chronicle(Part):
         if not documents:
             return
         entries = _grouped(
-            ("added" if name not in before else "changed" if name in after else "removed", name.replace("/", " "))
-            for name in set(map(entry_name, documents))
+            (_how_changed(name, before, after), name.replace("/", " ")) for name in set(map(entry_name, documents))
         )
         hosts = sorted(name_of(self.shared.documents[name][0].writer) for name in documents)
         changes = "; ".join(f"{how} {names_text(names, NAMES_MAX)}" for how, names in sorted(entries.items()))
@@ -160,25 +160,35 @@ class Chronicle(Part):
         moves = _grouped(moved)
         for (former, hosts), groups in islice(moves.items(), MOVES_MAX):
             here, there = names_text(hosts, NAMES_MAX), names_text(former, NAMES_MAX)
-            is_ = "are" if groups[1:] else "is"
+            is_ = "are" if len(groups) > 1 else "is"
             if not hosts:
                 what = f"{is_} no longer up on {there}, nor on any host that can be reached"
             elif len(former) == len(hosts) == 1:
                 what = f"moved from {there} to {here}"
+            elif len(hosts) > 1:
+                what = f"{is_} up on several hosts: {here}"
             else:
-                what = f"{is_} up on {'several hosts: ' if hosts[1:] else ''}{here}"
+                what = f"{is_} up on {here}"
             self._log("group", f"{_named('group', groups)} {what}")
         if others := [name for groups in islice(moves.values(), MOVES_MAX, None) for name in groups]:
             self._log("group", f"{_named('group', others)} changed hosts too: see `ringipam groups`")
 
 
+def _how_changed(name: str, before: Mapping[str, str], after: Mapping[str, str]) -> str:
+    if name not in before:
+        return "added"
+    return "changed" if name in after else "removed"
+
+
 def _grouped(pairs: Iterable[tuple[K, str]]) -> dict[K, list[str]]:
     """Collect the names of each key, in order."""
-    found: dict[K, list[str]] = {}
+    names: dict[K, list[str]] = {}
     for key, name in sorted(pairs, key=lambda pair: pair[1]):
-        found.setdefault(key, []).append(name)
-    return found
+        names.setdefault(key, []).append(name)
+    return names
 
 
 def _named(noun: str, names: Sequence[str]) -> str:
-    return f"the {noun}{'s' if names[1:] else ''} {names_text(names, NAMES_MAX)}"
+    if len(names) > 1:
+        noun += "s"
+    return f"the {noun} {names_text(names, NAMES_MAX)}"

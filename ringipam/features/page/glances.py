@@ -86,7 +86,9 @@ class Glances(Part):
         self._askers[sender] = query.number
         if self.effects.now >= self._knock_ms:
             self._knock_ms = self.effects.now + ANSWER_MS
-            linked = [one for one in self._peer.links.neighbours() if one != sender and understands(self._peer, one)]
+            linked = [
+                peer for peer in self._peer.links.neighbours() if peer != sender and understands(self._peer, peer)
+            ]
             self._turn = (self._turn + KNOCKS_MAX) % max(1, len(linked))
             in_turn = (linked[self._turn :] + linked[: self._turn])[:KNOCKS_MAX]
             self._knocks.ask(sorted({*in_turn, *self._silent.intersection(linked)}), Knock, KNOCK_MS, self._knocked)
@@ -96,21 +98,23 @@ class Glances(Part):
 
     def _knocked(self, knocks: Exchange[Knocked]) -> None:
         before, self._silent = self._silent, self._silent.difference(knocks.answers).union(knocks.silent)
-        for asker, number in self._askers.items() if self._silent != before else ():
-            self.effects.send(asker, self._glance(number))
+        if self._silent != before:
+            for asker, number in self._askers.items():
+                self.effects.send(asker, self._glance(number))
         self._askers.clear()
 
     def _glance(self, number: int) -> Glance:
         usage = self._peer.usage
         shares = self._shares(usage.for_others(), self._spares())
         hours = usage.own_share_lasts_h()
+        minutes = 0 if hours is None else min(COUNT_MAX, max(1, round(hours * 60)))
         linked = self._peer.links.neighbours()
         return Glance(
             number,
             self._version,
             self.history.commits.number,
             shares,
-            0 if hours is None else min(COUNT_MAX, max(1, round(hours * 60))),
+            minutes,
             len(self._peer.replication.replica_hosts),
             min(self.settings.copies, len(self.members.others())),
             tuple(peer for peer in linked if peer not in self._silent and self.members.reachable(peer)),
@@ -121,18 +125,21 @@ class Glances(Part):
         """The spare addresses of each range. Counted rarely, as that looks at every lease."""
         if self.effects.now >= self._spare_ms:
             self._spare_ms, self._spare = self.effects.now + SPARES_MS, Counter()
-            for at, lease in self.leases.by_address() if any(one.standby for one in self.pools.all.values()) else ():
-                if lease.id.startswith(SPARE):
-                    self._spare[self.ranges.of(at)] += lease.span.size
+            if any(pool.standby for pool in self.pools.all.values()):
+                for at, lease in self.leases.by_address():
+                    if lease.id.startswith(SPARE):
+                        self._spare[self.ranges.of(at)] += lease.span.size
         return self._spare
 
     def _shares(self, usage: Sequence[AreaUsage], spares: Counter[Cidr | None]) -> tuple[Share, ...]:
         shares = []
-        for one in self.ranges.all:
-            areas = [area for area in usage if area.cidr.start in one.range]
-            leased, resting = sum(area.leased for area in areas), sum(area.resting for area in areas)
-            spare, free = min(leased, spares[one]), sum(area.free for area in areas)
-            shares.append(Share(one, leased - spare, resting, spare, free))
+        for cidr in self.ranges.all:
+            areas = [area for area in usage if area.cidr.start in cidr.range]
+            leased = sum(area.leased for area in areas)
+            resting = sum(area.resting for area in areas)
+            spare = min(leased, spares[cidr])
+            free = sum(area.free for area in areas)
+            shares.append(Share(cidr, leased - spare, resting, spare, free))
         return tuple(shares)
 
     # ── the host with the page ───────────────────────────────────────────────────────────────────
@@ -171,7 +178,7 @@ class Glances(Part):
         current = {peer: glance for peer, (glance, _) in self._known.items() if glance.number == self._rounds.last}
         heard = {*current, *(peer for glance in current.values() for peer in glance.hears)}
         ring = self.possession.ring
-        owners = {one: ring.owners(*one.range) if self.possession.cluster else {} for one in self.ranges.all}
+        owners = {cidr: ring.owners(*cidr.range) if self.possession.cluster else {} for cidr in self.ranges.all}
         hosts = []
         areas = list(self._peer.usage.by_area().values()) if index.keys() - current.keys() else []
         for member in members:
@@ -181,8 +188,8 @@ class Glances(Part):
                 age_s: int | None = (self.effects.now - self._known[peer][1]) // 1000
             else:
                 counted = [area[peer] for area in areas if peer in area]
-                shares = self._shares([one.usage for one in counted], Counter())
-                age_s = oldest_s([one.age_s for one in counted])
+                shares = self._shares([count.usage for count in counted], Counter())
+                age_s = oldest_s([count.age_s for count in counted])
             uses = _uses(self._known[peer][0]) if peer in self._known else {}
             shares = tuple(share for share in shares if share.range in owners)
             ranges = [_share(share, owners[share.range].get(peer, 0), uses.get(share.range)) for share in shares]
@@ -194,10 +201,11 @@ class Glances(Part):
         networks = self._census.networks
         reports = {name: NetworkUseReport(name, 0, 0) for name in networks.subnets}
         for glance, _ in self._known.values():
-            for counted in glance.census.networks if glance.census else ():
-                if name := networks.of(counted.start):
-                    reports[name].containers += counted.containers
-                    reports[name].blocks += counted.blocks
+            if glance.census:
+                for counted in glance.census.networks:
+                    if name := networks.of(counted.start):
+                        reports[name].containers += counted.containers
+                        reports[name].blocks += counted.blocks
         return list(reports.values())
 
     def _state(self, member: Member, is_heard: bool) -> HostState:

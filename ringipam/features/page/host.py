@@ -78,6 +78,9 @@ async def _page(config: Config, request: ShowPage) -> PageReport:
     is_local = is_loopback(name)
     if name in ("", "0.0.0.0", "::"):
         name = socket.gethostname()
-    url = f"{'https' if config.http_cert else 'http'}://{f'[{name}]' if ':' in name else name}:{port}/"
+    if ":" in name:
+        name = f"[{name}]"
+    scheme = "https" if config.http_cert else "http"
+    url = f"{scheme}://{name}:{port}/"
     token_file = config.http_read_token_file or config.http_token_file
     return PageReport(url, is_local, str(token_file) if token_file else None, config.http_shared_tokens)

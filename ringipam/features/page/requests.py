@@ -105,10 +105,10 @@ class ShowMap(Request[MapReport], frozen=True):
 
 
 def _sought(text: str) -> str:
-    found = typed(text)
-    if not found or len(found) > ID_LENGTH_MAX or not found.isprintable():
+    sought = typed(text)
+    if not sought or len(sought) > ID_LENGTH_MAX or not sought.isprintable():
         raise RequestError(f"search for 1 to {ID_LENGTH_MAX} printable characters, not {text[:80]!r}")
-    return found
+    return sought
 
 
 class HitsReport(Report):

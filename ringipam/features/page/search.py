@@ -26,12 +26,13 @@ def _matching(text: str, leases: Iterable[Lease], names: AddressNames) -> list[L
     sought = mac = text.casefold()
     with suppress(RequestError):
         mac = check_mac(text)
-    found = []
+    matches = []
     for lease in leases:
-        known = ("\n".join((lease.id, *lease.labels.values())) if lease.labels else lease.id).casefold()
+        known = "\n".join((lease.id, *lease.labels.values())) if lease.labels else lease.id
+        known = known.casefold()
         if sought in known or mac in known or (names.at is not None and sought in names.of(lease)):
-            found.append(lease)
-    return found
+            matches.append(lease)
+    return matches
 
 
 def _best(text: str, leases: Iterable[Lease], names: AddressNames) -> list[Lease]:
@@ -63,13 +64,13 @@ class Search(Survey[Hits]):
 
     def _hits(self, text: str, absent: Sequence[str]) -> Iterator[Hits]:
         for source, book in self.books(absent):
-            found = _matching(text, (lease for _, lease in book), self._names)
-            yield Hits(source, len(found), tuple(_best(text, found, self._names)))
+            matches = _matching(text, (lease for _, lease in book), self._names)
+            yield Hits(source, len(matches), tuple(_best(text, matches, self._names)))
 
     def _report(self, text: str, hits: list[Hits], origins: Origins) -> HitsReport:
         lasting = self._lasting(text)
-        best = _best(text, chain(lasting, *(one.leases for one in hits)), self._names)
-        matches = len(lasting) + sum(one.matches for one in hits)
+        best = _best(text, chain(lasting, *(of_host.leases for of_host in hits)), self._names)
+        matches = len(lasting) + sum(of_host.matches for of_host in hits)
         names = {str(lease.address): name for lease in best if (name := self._names.of(lease))}
         shown = [LeaseReport.of(as_claimed(lease)) for lease in best]
         return HitsReport(shown, matches, origins.copied, origins.missing, names or UNSET)
@@ -82,9 +83,9 @@ class Search(Survey[Hits]):
             mac = check_mac(text)
         machines = {
             f"machine:{name}"
-            for name, one in self.shared.machines.items()
-            if sought in one.description.casefold() or mac in one.mac
+            for name, machine in self.shared.machines.items()
+            if sought in machine.description.casefold() or mac in machine.mac
         }
         of_machines = (lease for lease in leases if machine_of(lease.id) in machines) if machines else ()
-        found = chain(_matching(text, leases, self._names), of_machines)
-        return list({lease.lease: lease for lease in found}.values())
+        matches = chain(_matching(text, leases, self._names), of_machines)
+        return list({lease.lease: lease for lease in matches}.values())

@@ -70,9 +70,11 @@ class Survey(Part, Generic[F]):
         def done(exchange: Exchange[Tallies | AllHits]) -> None:
             if request not in self._waiting.open:
                 return
-            found: list[F] = [one for answer in exchange.answers.values() for one in answer.found]  # type: ignore[misc]
-            found += own((*absent, *exchange.silent))
-            newest = {one.source.peer: one for one in sorted(found, key=lambda one: one.source.commit)}
+            answers = exchange.answers.values()
+            findings: list[F] = [finding for answer in answers for finding in answer.found]  # type: ignore[misc]
+            findings += own((*absent, *exchange.silent))
+            findings.sort(key=lambda finding: finding.source.commit)
+            newest = {finding.source.peer: finding for finding in findings}
             used = [newest[peer] for peer in (self.me, *others) if peer in newest]
             title, not_asked = self.members.title, sorted((*absent, *exchange.silent))
             origins = Origins(
