@@ -6,8 +6,8 @@
                         gateways.py   gives back the gateways that no pod needs
 
 A document remembers the address of a pod, and the pod's next ADD claims that address, as `--ip` does. Every running
-container has an ordinary lease on its own host, and no address is granted while a lease covers it (safety.md S2). So a
-wrong document can cost a pod its address, but cannot give one address to two containers.
+container has an ordinary lease on its own host, and no address is granted while a lease covers it (safety.md S32). So
+a wrong document can cost a pod its address, but cannot give one address to two containers.
 """
 
 COMMANDS = {"Connect containers": ("kept",)}

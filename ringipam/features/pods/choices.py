@@ -66,7 +66,7 @@ class Choices(Part):
     # ── pools ────────────────────────────────────────────────────────────────────────────────────
 
     def _pools(self, verb: FindNamespacePools) -> NamespacePools | None:
-        names = best_match(verb.namespace, ((one.match, one.pools) for one in self._stays.namespaces))
+        names = best_match(verb.namespace, ((table.match, table.pools) for table in self._stays.namespaces))
         if not names:
             return NamespacePools(()) if self.knows_documents() else None
         first, pod = first_pools(names, self.shared.plan), f"{verb.namespace}/{verb.pod}"
@@ -85,15 +85,19 @@ class Choices(Part):
     # ── kept addresses ───────────────────────────────────────────────────────────────────────────
 
     def _choose(self, verb: ChooseKept) -> Chosen | None:
-        requests, claimed, name = list(verb.verb.requests), [], ""
-        for index, one in enumerate(requests):
-            if (service := self._keeping(one)) is None:
+        requests = list(verb.verb.requests)
+        claimed = []
+        name = ""
+        for index, request in enumerate(requests):
+            if (service := self._keeping(request)) is None:
                 continue
-            assert isinstance(one, Allocate)
-            if (chosen := self._request(one, service)) is None:
+            assert isinstance(request, Allocate)
+            if (chosen := self._request(request, service)) is None:
                 return None
-            requests[index], name = chosen, service.name
-            claimed += [chosen.address] if isinstance(chosen, ClaimAddress) else []
+            requests[index] = chosen
+            name = service.name
+            if isinstance(chosen, ClaimAddress):
+                claimed.append(chosen.address)
         if not name and self._is_catching_up():
             return None
         held = next(filter(None, map(self._why_held_here, claimed)), "")

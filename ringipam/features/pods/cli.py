@@ -20,22 +20,21 @@ def add_commands(commands: Commands) -> None:
 
 
 def _list(options: Namespace) -> None:
-    found = client(options).kept()
+    report = client(options).kept()
     if options.json:
-        print_json(found)
+        print_json(report)
         return
-    rows = [
-        (
-            *(one["service"], one["address"], one["network"], one["interface"]),
-            f"idle, kept until {one['until']}" if one["until"] else f"in use on {one['host'] or 'an unknown host'}",
-        )
-        for one in found["kept"]
-    ]
+    rows = []
+    for kept in report["kept"]:
+        if kept["until"]:
+            state = f"idle, kept until {kept['until']}"
+        else:
+            state = f"in use on {kept['host'] or 'an unknown host'}"
+        rows.append((kept["service"], kept["address"], kept["network"], kept["interface"], state))
     print_rows(("SERVICE", "ADDRESS", "NETWORK", "INTERFACE", "STATE"), rows, "no addresses are kept")
 
 
 def _forget(options: Namespace) -> None:
-    found = client(options).forget_kept(options.service)
-    print_change(
-        options, found, True, *(f"{one['address']} is no longer kept for {one['service']}" for one in found["kept"])
-    )
+    report = client(options).forget_kept(options.service)
+    lines = [f"{kept['address']} is no longer kept for {kept['service']}" for kept in report["kept"]]
+    print_change(options, report, True, *lines)

@@ -57,8 +57,10 @@ class IdleGateways(Part):
         """A gateway can be older than its pool, or than the pool's size. So its subnet need not be the pool's."""
         names = {name for entry in self._stays.namespaces for name in entry.pools}
         pools = [pool.subnet.range for name, pool in self.pools.all.items() if name in names]
-        return [one for one in filter(is_cni_gateway, self.leases) if any(one.at in pool for pool in pools)]
+        return [gateway for gateway in filter(is_cni_gateway, self.leases) if any(gateway.at in pool for pool in pools)]
 
     def _note_lease(self, lease: Lease) -> None:
         """A pod can come and go between two looks."""
-        self._spare = {number: one for number, one in self._spare.items() if lease.at not in one[0]}
+        self._spare = {
+            number: (subnet, due_ms) for number, (subnet, due_ms) in self._spare.items() if lease.at not in subnet
+        }

@@ -71,7 +71,7 @@ class KeepingAsker:
                 raise
             # CNI would go on to the next pool, or its STATUS would report that no pod of this host can get an address.
             raise NotReadyError(_explained(error, chosen), **error.details) from None
-        if chosen.service and (new := tuple(one.lease for one in answer.leased if one.new)):
+        if chosen.service and (new := tuple(leased.lease for leased in answer.leased if leased.new)):
             # The caller must learn of its leases, if only to release them. A missing document is restored later.
             with trio.move_on_after(NOTE_S, shield=True), suppress(RingIpamError):
                 await self._asker.ask(NoteKept(new))
@@ -79,7 +79,9 @@ class KeepingAsker:
 
 
 def _is_of_pod(verb: AllocateAll) -> bool:
-    return any(isinstance(one, Allocate) and POD in one.labels and is_by_ring(one) for one in verb.requests)
+    return any(
+        isinstance(request, Allocate) and POD in request.labels and is_by_ring(request) for request in verb.requests
+    )
 
 
 def _explained(error: RingIpamError, chosen: Chosen) -> str:

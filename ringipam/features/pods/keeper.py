@@ -77,7 +77,8 @@ class Keeper(Part):
         name_older_hosts(self._peer)
         own = [at for at in self._stays.all if self._owns(at)]
         self._write({at: self._updated(at) for at in own})
-        for lease in [one for one in self.leases if SERVICE in one.labels]:
+        labelled = [lease for lease in self.leases if SERVICE in lease.labels]
+        for lease in labelled:
             service, stay = keeping_service(lease), self._stays.all.get(lease.at)
             if service is None or (stay is not None and stay.service == service) or self._stays.of(service):
                 continue
@@ -127,26 +128,33 @@ class Keeper(Part):
         rows = []
         for address in sorted(addresses, key=lambda at: (self._stays.all[at].service, at)):
             stay = self._stays.all[address]
-            service, rule, since = stay.service, self._stays.rule(stay.service.name), stay.idle_since
+            service = stay.service
             host = name_of(self.possession.ring.at(address).owner) or None
-            times = (_time(since), _time(since + (rule.seconds if rule else 0))) if since else (None, None)
+            since = until = None
+            if stay.idle_since:
+                rule = self._stays.rule(service.name)
+                kept_s = rule.seconds if rule else 0
+                since = _time(stay.idle_since)
+                until = _time(stay.idle_since + kept_s)
             rows.append(
-                KeptAddressReport(service.name, address_text(address), service.network, service.interface, host, *times)
+                KeptAddressReport(
+                    service.name, address_text(address), service.network, service.interface, host, since, until
+                )
             )
         return KeptReport(rows)
 
     def warnings(self) -> list[str]:
-        found = []
+        warnings = []
         if self._stays.is_full:
-            found.append(
+            warnings.append(
                 f"{KEPT_MAX} addresses are kept for pods, which is the limit: further pods get ordinary addresses."
                 " See `ringipam kept list`"
             )
         if self._stays.keep and (hosts := ", ".join(without_room(self._peer))):
-            found.append(
+            warnings.append(
                 f"no further addresses are kept for pods, as release 0.3 would drop shared documents: upgrade {hosts}"
             )
-        return found
+        return warnings
 
 
 def _time(seconds: int) -> str:

@@ -93,7 +93,7 @@ class Stays:
             self.keep = list(read_table(self._shared.contents, KEEP, Keep).values())
             self.namespaces = list(read_table(self._shared.contents, NAMESPACES, Namespaces).values())
         if has_moved:
-            self._shared.withhold({at: one.service.name for at, one in self.all.items() if not one.is_forgotten})
+            self._shared.withhold({at: stay.service.name for at, stay in self.all.items() if not stay.is_forgotten})
 
     def _read_stay(self, name: str) -> bool:
         """Returns whether the address is now kept for another service than before, or for none."""
@@ -131,7 +131,7 @@ class Stays:
 
     def rule(self, name: str) -> Keep | None:
         """The table by which the service with this name keeps its address."""
-        return best_match(name, ((one.pods, one) for one in self.keep))
+        return best_match(name, ((table.pods, table) for table in self.keep))
 
     @property
     def is_full(self) -> bool:

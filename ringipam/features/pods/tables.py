@@ -36,8 +36,8 @@ class Keep(Struct, frozen=True, forbid_unknown_fields=True):
     @property
     def seconds(self) -> int:
         """0 if `duration` is invalid."""
-        found = re.fullmatch("([0-9]{1,9}) ?([smhd])", self.duration)
-        return int(found[1]) * UNITS_S[found[2]] if found else 0
+        match = re.fullmatch("([0-9]{1,9}) ?([smhd])", self.duration)
+        return int(match[1]) * UNITS_S[match[2]] if match else 0
 
 
 class Namespaces(Struct, frozen=True, forbid_unknown_fields=True):
@@ -56,13 +56,13 @@ def best_match(name: str, candidates: Iterable[tuple[tuple[str, ...], T]]) -> T 
     >>> best_match("web-1", [(("*",), "all"), (("db", "web-*"), "web")])
     'web'
     """
-    found = [
+    matches = [
         ((len(pattern.replace("*", "")), pattern == name), entry)
         for patterns, entry in candidates
         for pattern in patterns
         if pattern.count("/") == name.count("/") and fnmatchcase(name, pattern)
     ]
-    return max(found, key=lambda one: one[0])[1] if found else None
+    return max(matches, key=lambda match: match[0])[1] if matches else None
 
 
 def _patterns(key: str, texts: tuple[str, ...], form: str, example: str) -> tuple[str, ...]:
@@ -120,7 +120,8 @@ def _with_further_pools(short: Namespaces, whole: Namespaces, contents: Mapping[
     firsts = first_pools(whole.pools, plan)
     is_current = short.pools == tuple(dict.fromkeys(firsts.values()))
     further = (name for name, first in firsts.items() if first in short.pools)
-    return replace(short, pools=tuple(dict.fromkeys((*(() if is_current else short.pools), *further))))
+    leading = () if is_current else short.pools
+    return replace(short, pools=tuple(dict.fromkeys((*leading, *further))))
 
 
 OF_PODS = {
