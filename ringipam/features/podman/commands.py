@@ -45,14 +45,17 @@ def create(options: Namespace) -> None:
             if options.block or options.pool or options.mtu or (options.ipv6 and subnets[-1].family == 4):
                 warn(f"{options.name} exists, so it stays as it is: to change it, remove it first")
         blocks.release_unused()  # of an interrupted command with other options
-        names = [resolver.advice(made, blocks.resolver)] if blocks.resolver and (made := blocks.network()) else []
+        advice = []
+        if blocks.resolver and (made := blocks.network()):
+            advice.append(resolver.advice(made, blocks.resolver))
     shown = [str(subnet) for subnet in subnets]
     state = "created the Podman network {} with {}" if is_new else "the Podman network {} exists, with {}"
-    warnings = advertisements.warnings() if any(one.family == 6 for one in subnets) else []
+    warnings = advertisements.warnings() if any(subnet.family == 6 for subnet in subnets) else []
     result = {"network": options.name, "subnets": shown, "changed": is_new, "warnings": warnings}
-    print_answer(options, result, state.format(options.name, " and ".join(shown)), *names)
-    for text in () if options.json else warnings:
-        warn(f"warning: {text}")
+    print_answer(options, result, state.format(options.name, " and ".join(shown)), *advice)
+    if not options.json:
+        for text in warnings:
+            warn(f"warning: {text}")
 
 
 def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
@@ -67,7 +70,9 @@ def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
         podman("network", "create", *settings, options.name)
     except RingIpamError:
         with suppress(RingIpamError):
-            if options.name not in [one.name for one in _networks()]:  # so Podman never had these blocks from us
+            if options.name not in [
+                network.name for network in _networks()
+            ]:  # so Podman never had these blocks from us
                 blocks.release(lease for lease in blocks.leases() if lease not in earlier)
         raise
     return subnets
@@ -81,12 +86,13 @@ def _joining(blocks: list[Cidr], networks: Networks) -> list[str]:
     """
     if not (name := networks.of(blocks[0].start)):
         return []
-    has_routes = "--route" in podman("network", "create", "--help")
-    pairs = ((subnet, block) for subnet in networks.subnets[name] for block in blocks if has_routes)
+    if "--route" not in podman("network", "create", "--help"):
+        return ["--disable-dns"]
     routes = (
-        f"--route={one},{address_text(block.start + 1)}"
-        for one, block in pairs
-        if one.family == block.family and one != block
+        f"--route={subnet},{address_text(block.start + 1)}"
+        for subnet in networks.subnets[name]
+        for block in blocks
+        if subnet.family == block.family and subnet != block
     )
     return ["--disable-dns", *routes]
 
@@ -94,7 +100,7 @@ def _joining(blocks: list[Cidr], networks: Networks) -> list[str]:
 def _mtu_of_the_way_out(subnets: list[Cidr]) -> int | None:
     """Older releases of netavark take 1,500 whatever the host has."""
     with Netlink() as netlink:
-        return min(filter(None, (mtu_towards(netlink, ELSEWHERE[one.family]) for one in subnets)), default=None)
+        return min(filter(None, (mtu_towards(netlink, ELSEWHERE[subnet.family]) for subnet in subnets)), default=None)
 
 
 def remove(options: Namespace) -> None:
@@ -108,14 +114,19 @@ def remove(options: Namespace) -> None:
                 raise RequestError(f"Podman is not installed: delete {DIRECTORY / name}.json, and repeat this command")
             waits_for("Podman")
             if users := podman("ps", "--all", "--filter", f"network={name}", "--format", "{{.Names}}").split():
-                named = ", ".join(users[:5]) + (f" and {len(users) - 5} more" if users[5:] else "")
+                named = ", ".join(users[:5])
+                if len(users) > 5:
+                    named += f" and {len(users) - 5} more"
                 raise RequestError(f"containers use {name}: first remove {named}, or disconnect them from it")
             podman("network", "rm", name)
         if obstacles := blocks.release_unused():
             raise RequestError(f"{obstacles[0]}, so its lease stays: remove that, and repeat this command")
     released = [str(lease.subnet) for lease in leases]
-    steps = [f"removed the Podman network {name}"] if network else []
-    steps += [f"released {' and '.join(released)}"] if released else []
+    steps = []
+    if network:
+        steps.append(f"removed the Podman network {name}")
+    if released:
+        steps.append(f"released {' and '.join(released)}")
     print_answer(options, {"network": name, "released": released, "changed": True}, ", and ".join(steps))
 
 
@@ -129,7 +140,9 @@ class _Blocks:
         if path is None:
             raise RequestError("the block must be one of this host: give the unix socket of its daemon with --socket")
         self.socket = Path(os.path.realpath(path))
-        self._options, self._name, self._holder = options, options.name, HOLDER + options.name
+        self._options = options
+        self._name = options.name
+        self._holder = HOLDER + options.name
         self._daemon = Client(self.socket)
 
     def __enter__(self) -> _Blocks:
@@ -150,9 +163,9 @@ class _Blocks:
 
     def network(self) -> Network | None:
         """Return Podman's network of this name. Raises RequestError if somebody else has made it."""
-        found = next((one for one in _networks() if one.name == self._name), None)
-        if found is None or found.is_of(self.socket):
-            return found
+        namesake = next((network for network in _networks() if network.name == self._name), None)
+        if namesake is None or namesake.is_of(self.socket):
+            return namesake
         if self.leases():  # ours was removed with Podman's own command
             raise RequestError(
                 f"Podman has another network {self._name} now, while the block of ours is still leased: remove that"
@@ -166,9 +179,10 @@ class _Blocks:
         self._daemon.prime(options.timeout)
         shown = self._daemon.status()["ranges"]
         ranges = open_ranges(shown) or closed_ranges(shown)  # the daemon says why those give nothing
-        largest = {one.family: one for one in sorted(ranges, key=lambda one: one.size)}
+        largest = {cidr.family: cidr for cidr in sorted(ranges, key=lambda cidr: cidr.size)}
         first = self._pool(options.pool) if options.pool else largest[min(largest)]
-        wanted = [(block_length(first) if options.block is None else options.block, options.pool)]
+        first_length = block_length(first) if options.block is None else options.block
+        wanted = [(first_length, options.pool)]
         if options.ipv6 and first.family == 4:
             if network := self.networks.of(first.start):
                 wanted.append(self._ipv6_of(network))
@@ -218,10 +232,14 @@ class _Blocks:
             networks, own = _networks(), addresses(netlink)
         obstacles = []
         for lease in leases:
-            names = [one.name for one in networks if any(block.range.intersect(lease.span) for block in one.blocks)]
+            names = [
+                network.name
+                for network in networks
+                if any(block.range.intersect(lease.span) for block in network.blocks)
+            ]
             if names:
                 obstacles.append(f"the Podman network {names[0]} uses {lease.subnet}")
-            elif any(one.address in lease.span for one in own):  # a bridge, whose containers may still run
+            elif any(interface.address in lease.span for interface in own):  # a bridge, whose containers may still run
                 obstacles.append(f"an interface of this host has an address in {lease.subnet} (see `ip address`)")
             else:
                 self.release([lease])

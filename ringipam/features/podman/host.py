@@ -20,25 +20,26 @@ LOOK_S = 5.0
 
 @asynccontextmanager
 async def open_host(host: Host) -> AsyncIterator[None]:
-    found: list[str] = []
+    latest: list[str] = []
 
     async def keep_looking() -> None:
         while True:
             with suppress(RingIpamError):  # the disk fails, or the node is shutting down
-                found[:] = await warnings(host)
+                latest[:] = await warnings(host)
             await trio.sleep_until(next_round_s(LOOK_S))
 
-    host.warn_by(lambda: found)
+    host.warn_by(lambda: latest)
     async with running(keep_looking):
         yield
 
 
 async def warnings(host: Host) -> list[str]:
-    config, found = host.config, []
-    networks = [one for one in stored() if one.is_of(config.socket)]
+    config = host.config
+    texts = []
+    networks = [network for network in stored() if network.is_of(config.socket)]
     sockets = (path for path in config.watched if "docker" not in path.name)
     if networks and config.dns and not any(map(os.path.exists, sockets)):
-        found.append(
+        texts.append(
             "Podman's containers have no names in DNS, as the daemon cannot read Podman's API: run `ringipam setup"
             " --read-podman-api`, or for a daemon of root `systemctl enable --now podman.socket`"
         )
@@ -47,9 +48,9 @@ async def warnings(host: Host) -> list[str]:
         leases = (await answer_to(host.node, Leases(HOLDER + name, own=True))).leases
         if (blocks := network.unleased(list(leases))) and network in stored():  # it may have been removed meanwhile
             subnets = " and ".join(map(str, blocks))
-            found.append(
+            texts.append(
                 f"the Podman network {name} has no lease for {subnets}, so others can get its addresses. To lease them"
                 f" again, run `ringipam podman create {name}`. To remove the network, run"
                 f" `ringipam podman remove {name}`"
             )
-    return found
+    return texts

@@ -32,7 +32,7 @@ class Network(msgspec.Struct):
 
     @property
     def blocks(self) -> list[Cidr]:
-        return [parse_cidr(one.subnet) for one in self.subnets or ()]
+        return [parse_cidr(listed.subnet) for listed in self.subnets or ()]
 
     def is_of(self, socket: Path) -> bool:
         """Whether `ringipam podman create` has made it, with the daemon at this socket."""
@@ -45,9 +45,9 @@ class Network(msgspec.Struct):
 
 def stored() -> list[Network]:
     """Return the networks in Podman's files. The daemon has neither the right to run Podman nor a socket to ask."""
-    found = []
+    networks = []
     with suppress(OSError):
         for path in sorted(DIRECTORY.glob("*.json")):
             with suppress(OSError, msgspec.DecodeError):
-                found.append(msgspec.json.decode(path.read_bytes(), type=Network))
-    return found
+                networks.append(msgspec.json.decode(path.read_bytes(), type=Network))
+    return networks
