@@ -32,7 +32,7 @@ def source_of(verb: Single, pools: Mapping[str, Pool], excluded_here: Sequence[R
         if verb.settle_ms:
             settle_s = longest_wait_s(verb.settle_ms / 1000, only[0], pools)
             return Scope(enclosing(verb.address, verb.prefix_len), only, settle_s, only)
-        pool = next((one for one in pools.values() if verb.address in one.subnet.range), None)
+        pool = next((pool for pool in pools.values() if verb.address in pool.subnet.range), None)
         return None if pool is None else Scope(pool.subnet, only, pool.settle, only)
     avoid = [(address, address + 1) for address in verb.avoid]
     if verb.settle_ms:
@@ -50,8 +50,8 @@ def source_of(verb: Single, pools: Mapping[str, Pool], excluded_here: Sequence[R
 
 def longest_wait_s(settle_s: float, span: Range, pools: Mapping[str, Pool]) -> float:
     """Return this wait, or a longer one that a pool there names. All hosts must wait for the slowest route."""
-    there = (one for one in pools.values() if one.unique_by == "routes" and one.subnet.range.intersect(span))
-    return max([settle_s, *(one.settle for one in there)])
+    there = (pool for pool in pools.values() if pool.unique_by == "routes" and pool.subnet.range.intersect(span))
+    return max([settle_s, *(pool.settle for pool in there)])
 
 
 def nth(parts: Sequence[Range], number: int) -> int:
@@ -66,5 +66,5 @@ def nth(parts: Sequence[Range], number: int) -> int:
 def replaced_tickets(there: Collection[int]) -> dict[int, Ticket]:
     """Return the tickets with which addresses were won, if the routes `there` have both these and their successors."""
     tickets = filter(None, map(read_ticket, there))
-    won = {one.address: one for one in tickets if one != one.held and one.held.route in there}
+    won = {ticket.address: ticket for ticket in tickets if ticket != ticket.held and ticket.held.route in there}
     return {at: won[encoded(at)] for at in there if at not in TICKETS.range and encoded(at) in won}

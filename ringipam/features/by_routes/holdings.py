@@ -66,6 +66,9 @@ COMPARE_S = 10.0
 RECOVERY_S = 10.0
 """How long requests wait after a start until this host knows its leases, if the routes show that some are missing."""
 
+KnownLeases = dict[int, tuple[Lease, Record]]
+"""Address → its lease, and what the lease has recorded of its ticket."""
+
 
 class Holdings(Publisher):
     def __init__(self, asker: Asker, boot: str, *, is_able: bool) -> None:
@@ -198,68 +201,93 @@ class Holdings(Publisher):
             with trio.move_on_at(next_round_s(COMPARE_S)):
                 await self._needed.wait()
 
-    async def _known_leases(self) -> tuple[dict[int, tuple[Lease, Record]], bool]:
+    async def _known_leases(self) -> tuple[KnownLeases, bool]:
         """Return the leases with a ticket by address, and whether further ones may become known."""
         answer = await answer_to(self._asker, Leases())
-        self._claimed = {one.at for one in answer.leases if not one.ticket}.intersection(self.unexplained)
-        return {one.at: (one, record_of(one)) for one in answer.leases if one.ticket}, answer.recovering
+        self._claimed = {lease.at for lease in answer.leases if not lease.ticket}.intersection(self.unexplained)
+        return {lease.at: (lease, record_of(lease)) for lease in answer.leases if lease.ticket}, answer.recovering
 
     async def _compare(self, nursery: trio.Nursery, learn_until_s: float) -> None:
         """Restore lost routes, and remove those that nobody uses."""
-        before, unanswered = list(self.leased.values()), set(self._unanswered)
+        before = list(self.leased.values())
+        unanswered = set(self._unanswered)
         leases, is_recovering = await self._known_leases()
         self._unanswered -= unanswered & leases.keys()
-        there = {
-            one.destination.start for one in routes(self.table.netlink) if one.destination.size == 1 and not one.device
-        }
-        if self._lost and self.is_alone():
-            with going_on():
-                self._restore_lost(there)
+        there = self._read_routes()
         now = trio.current_time()
-        if not self._ready.is_set():  # the process before may have decided a moment ago
-            for address, ticket in replaced_tickets(there).items():
-                settle_s = leases[address][1].settle_s if address in leases else SETTLE_S
-                self._replaced[address] = ticket, now + settle_s
+        if not self._ready.is_set():
+            self._note_replaced(leases, there, now)
         there -= {ticket.route for ticket, _ in self._replaced.values()}
         tickets = set(filter(None, map(read_ticket, there)))
-        published = {ticket.held for ticket in tickets}
-        won = {ticket.address for ticket in tickets & published}
-        others = {ticket.address for ticket in tickets} - self.held.keys()
-        worths = {at: resumption(record.ticket, published, won) for at, (_, record) in leases.items()}
-        current = {at for at, worth in worths.items() if worth is not Resumption.SUPERSEDED}
-        self._unleased = [at for at in there - current if encoded(at) in others and not read_ticket(at)]
+        worths = _resumptions(leases, tickets)
+        self._unleased = self._without_lease(there, tickets, worths)
         may_learn = is_recovering and now < learn_until_s
-        if may_learn and not self._ready.is_set():
-            recorded = {record.ticket for _, record in leases.values()}
-            expected = {record.ticket for _, record in leases.values() if record.boot == self._boot}
-            if expected - published or (tickets & published) - recorded:
-                self.on_unexplained(self._unleased)
-                return  # soon this host knows whether the leases or the routes are right
+        if may_learn and not self._ready.is_set() and self._disagree(leases, tickets):
+            self.on_unexplained(self._unleased)
+            return  # soon this host knows whether the leases or the routes are right
         self._compare_s = now + (CHECK_S if may_learn else COMPARE_S)
         if not is_recovering:
             self._note_missing(lease for lease in before if lease.at not in leases)
+        self._resume_all(nursery, leases, worths)
+        self._note_unpublished(leases)
+        self._ready.set()
+        self._restore_routes(self.leased, there)
+        self._remove_leftovers(there, may_learn=may_learn)
+        await self._note_refusals(nursery, [lease for lease, _ in leases.values()])
+
+    def _read_routes(self) -> set[int]:
+        """Return the addresses and tickets that are published here, after restoring those of lost leases."""
+        singles = (route for route in routes(self.table.netlink) if route.destination.size == 1)
+        there = {route.destination.start for route in singles if not route.device}
+        if self._lost and self.is_alone():
+            with going_on():
+                self._restore_lost(there)
+        return there
+
+    def _note_replaced(self, leases: KnownLeases, there: set[int], now: float) -> None:
+        """Let the tickets of candidates stay for a while, as the process before may have decided a moment ago."""
+        for address, ticket in replaced_tickets(there).items():
+            settle_s = leases[address][1].settle_s if address in leases else SETTLE_S
+            self._replaced[address] = ticket, now + settle_s
+
+    def _without_lease(self, there: set[int], tickets: set[Ticket], worths: dict[int, Resumption]) -> list[int]:
+        """Return the addresses that have a route and a ticket here, but no current lease."""
+        others = {ticket.address for ticket in tickets} - self.held.keys()
+        current = {at for at, worth in worths.items() if worth is not Resumption.SUPERSEDED}
+        return [at for at in there - current if encoded(at) in others and not read_ticket(at)]
+
+    def _disagree(self, leases: KnownLeases, tickets: set[Ticket]) -> bool:
+        """Whether a lease of this boot lacks its ticket, or a ticket that has won lacks its lease."""
+        published = {ticket.held for ticket in tickets}
+        recorded = {record.ticket for _, record in leases.values()}
+        expected = {record.ticket for _, record in leases.values() if record.boot == self._boot}
+        return bool(expected - published or (tickets & published) - recorded)
+
+    def _resume_all(self, nursery: trio.Nursery, leases: KnownLeases, worths: dict[int, Resumption]) -> None:
+        """Go on with the leases that are new to this process, or begin to take their addresses again."""
         for address, (lease, record) in leases.items():
             known = self.leased.get(address)
             is_taking = address in self._returning or encoded(address) in self.held
             if record.ticket in self._ended or (known is None and is_taking):
                 continue  # it was released meanwhile, or is being stored
-            if known is None and address not in current:
+            if known is None and worths[address] is Resumption.SUPERSEDED:
                 self._failed.add(record.ticket)
             elif known is None and worths[address] is Resumption.DOUBTED:
                 self._returning.add(address)
                 nursery.start_soon(self._take_again, lease, record)
             elif known is None or known.lease != lease.lease:
                 self._keep(lease, record)
+
+    def _note_unpublished(self, leases: KnownLeases) -> None:
+        """Only a lease without routes can be outrun or undecided."""
         outrun = (lease for at, (lease, _) in leases.items() if lease.is_outrun or at in self._outrun)
         self._outrun = {lease.at: lease.id for lease in outrun if lease.at not in self.leased}
         self._undecided &= {lease.lease for at, (lease, _) in leases.items() if at not in self.leased}
-        self._ready.set()
-        self._restore_routes(self.leased, there)
-        self._remove_leftovers(there, may_learn=may_learn)
-        await self._note_refusals(nursery, [lease for lease, _ in leases.values()])
 
     def _note_missing(self, leases: Iterable[Lease]) -> None:
-        for lease in (one for one in leases if self.leased.get(one.at) is one):
+        for lease in leases:
+            if self.leased.get(lease.at) is not lease:
+                continue
             if lease.at in self._may_end or lease.at in self._unanswered:
                 self._withdraw(lease.at)
             else:
@@ -269,7 +297,7 @@ class Holdings(Publisher):
     async def _note_refusals(self, nursery: trio.Nursery, leases: Iterable[Lease]) -> None:
         refused = {lease.at: lease for lease in leases if lease.also_on and lease.at in self.leased}
         managed = await ranges(self._asker) if refused else ()  # there, `conflicts` shows both holders
-        self._refused = {at: one for at, one in refused.items() if not any(at in each.range for each in managed)}
+        self._refused = {at: lease for at, lease in refused.items() if not any(at in cidr.range for cidr in managed)}
         for claim in self._refused.values():
             nursery.start_soon(self._ask_again, claim)
 
@@ -278,8 +306,11 @@ class Holdings(Publisher):
         if unused and not self.is_alone():
             unused, _ = leftovers(there, self.held, self._returning, self._ended, may_learn=True)
         self.on_unexplained(self._unleased if may_learn else self.unexplained)
-        won = {one.address: one for one in filter(None, map(read_ticket, there)) if one == one.held}
-        self._lost = {at: won[encoded(at)] for at in self.unexplained} if self.unexplained and self.is_alone() else {}
+        won = {ticket.address: ticket for ticket in filter(None, map(read_ticket, there)) if ticket == ticket.held}
+        if self.unexplained and self.is_alone():
+            self._lost = {at: won[encoded(at)] for at in self.unexplained}
+        else:
+            self._lost = {}
         self.table.delete(*unused)
         self._ended.clear()
 
@@ -289,7 +320,7 @@ class Holdings(Publisher):
         try:
             with going_on():
                 way = way_back(
-                    is_in_range=any(lease.at in one.range for one in await ranges(self._asker)),
+                    is_in_range=any(lease.at in cidr.range for cidr in await ranges(self._asker)),
                     is_outrun=lease.at in self._outrun,
                     stayed=self._has_stayed(record),
                 )
@@ -301,8 +332,11 @@ class Holdings(Publisher):
                     self.compare_soon()  # which publishes its routes, unless it was released meanwhile
                     return
                 with suppress(InUseError):
-                    goes_on = way is WayBack.WITH_OLD_TICKET
-                    if await (self._go_on(lease, record) if goes_on else self._win_back(lease, record.settle_s, way)):
+                    if way is WayBack.WITH_OLD_TICKET:
+                        is_back = await self._go_on(lease, record)
+                    else:
+                        is_back = await self._win_back(lease, record.settle_s, way)
+                    if is_back:
                         self._outrun.pop(lease.at, None)
                         self._unchecked.add(lease.lease)
                         self._may_end.add(lease.at)
@@ -367,13 +401,20 @@ class Holdings(Publisher):
                 logger.warning("%s of %s is also used on another host, which had it first", lease.address, lease.id)
 
     def warnings(self) -> list[str]:
-        found = [came_later(address, holder) for address, holder in self._conflicts.items()]
-        found += [was_outrun(address, holder) for address, holder in self._outrun.items()]
-        found += map(was_refused, self._refused.values())
+        warnings = [came_later(address, holder) for address, holder in self._conflicts.items()]
+        warnings += [was_outrun(address, holder) for address, holder in self._outrun.items()]
+        warnings += map(was_refused, self._refused.values())
         if lost := set(self.unexplained) - self._claimed:
-            found.append(without_lease(lost, is_alone=self.is_alone()))
-        return found
+            warnings.append(without_lease(lost, is_alone=self.is_alone()))
+        return warnings
 
     def shown(self, name: str) -> list[tuple[Cidr, str]]:
         """The addresses that this host publishes, with its name. Those whose lease was lost are among them."""
         return [(route_to(at).destination, name) for at in sorted({*self.leased, *self._unleased})]
+
+
+def _resumptions(leases: KnownLeases, tickets: set[Ticket]) -> dict[int, Resumption]:
+    """Return for each address what its lease is worth, by the tickets that are published here."""
+    published = {ticket.held for ticket in tickets}
+    won = {ticket.address for ticket in tickets & published}
+    return {at: resumption(record.ticket, published, won) for at, (_, record) in leases.items()}

@@ -85,6 +85,10 @@ async def open_host(host: Host) -> AsyncIterator[None]:
         yield
 
 
+def _nothing_excluded() -> Sequence[Range]:
+    return ()
+
+
 class ByRoutesAsker:
     """Answers requests for such addresses, and passes all others on to the node."""
 
@@ -93,7 +97,7 @@ class ByRoutesAsker:
         asker: Asker,
         holdings: Holdings,
         may_have_pools: Callable[[], bool] = lambda: True,
-        excluded: Callable[[], Sequence[Range]] = tuple,
+        excluded: Callable[[], Sequence[Range]] = _nothing_excluded,
     ) -> None:
         self.holdings = holdings
         self._excluded = excluded
@@ -110,7 +114,11 @@ class ByRoutesAsker:
             case Allocate() | ClaimAddress():
                 return await self._lease(verb)
             case AllocateAll():
-                if sources := {n: scope for n, one in enumerate(verb.requests) if (scope := await self._source(one))}:
+                if sources := {
+                    index: scope
+                    for index, request in enumerate(verb.requests)
+                    if (scope := await self._source(request))
+                }:
                     return AllLeased(await self._lease_all(verb.requests, sources, verb.timeout_ms))
             case Leases() | ShowPreferred():  # these are frequent, and no case below is for them
                 pass
@@ -198,7 +206,7 @@ class ByRoutesAsker:
         async with self._locks.of(requests[min(sources)].id):
             try:
                 await _side_by_side([partial(lease, index) for index in sources])
-                if rest := {index: one for index, one in enumerate(requests) if index not in sources}:
+                if rest := {index: request for index, request in enumerate(requests) if index not in sources}:
                     answer = await self._asker.ask(AllocateAll(tuple(rest.values()), timeout_ms))
                     assert isinstance(answer, AllLeased)
                     leased.update(zip(rest, answer.leased, strict=True))
@@ -215,7 +223,7 @@ class ByRoutesAsker:
         if lasting_class(verb.id):
             raise RequestError(f"{verb.id} can have no address that is unique by routes: only containers can")
         managed = await ranges(self._asker) if verb.settle_ms else ()  # pools were checked when the plan was applied
-        if any(one.range.intersect(source.subnet.range) for one in managed):
+        if any(cidr.range.intersect(source.subnet.range) for cidr in managed):
             raise OutOfRangeError(f"{source.subnet} overlaps the ranges of the ring: it cannot be unique by routes")
 
     async def _asked_again(self, verb: Single, source: Scope) -> list[Lease]:
@@ -305,7 +313,9 @@ class ByRoutesAsker:
     async def _timeout_s(self, verb: Single, source: Scope) -> float:
         """The caller has left time for further tries, but does not know that a pool waits longer."""
         now = source_of(verb, await self._planned()) or source  # the plan may be new
-        longer_s = now.settle_s - verb.settle_ms / 1000 if verb.settle_ms else 0
+        longer_s = 0.0
+        if verb.settle_ms:
+            longer_s = now.settle_s - verb.settle_ms / 1000
         return verb.timeout_ms / 1000 + TRIES_PER_REQUEST * longer_s
 
     def _pick(self, verb: Single, source: Scope) -> int | None:
@@ -328,12 +338,12 @@ class ByRoutesAsker:
             await trio.sleep(SEARCH_S / 100)
 
 
-async def _with_routes(found: ExplanationReport, address: int) -> ExplanationReport:
+async def _with_routes(report: ExplanationReport, address: int) -> ExplanationReport:
     """Add to an answer of `why` that a route leads to just this address, as to a container of a host without a ring."""
-    is_known = found.range is not None or found.leases or found.used_by
+    is_known = report.range is not None or report.leases or report.used_by
     if is_known or not await in_worker(is_routed, address):
-        return found
-    return replace(found, used_by="whatever its route leads to", free="it is not issued while a route leads there")
+        return report
+    return replace(report, used_by="whatever its route leads to", free="it is not issued while a route leads there")
 
 
 async def _side_by_side(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:

@@ -78,7 +78,8 @@ class Publisher:
             try:
                 add_route(table.netlink, route_to(ticket.route))
                 # A process that was killed while it took the address again may have left a route without a ticket.
-                (put_route if wanted.lease else add_route)(table.netlink, route_to(address))
+                publish = put_route if wanted.lease else add_route
+                publish(table.netlink, route_to(address))
             except FileExistsError:  # the route to the address is not that of this request, so it stays
                 del self.held[ticket.address]
                 table.delete(ticket.route)

@@ -57,18 +57,14 @@ class Table:
         """Return the numbers of all tickets, also of this host, by encoded address."""
         changes = self._changes.read()
         if changes is None or self._numbers is None:
-            self._numbers, changes = {}, []
+            self._numbers = {}
             self.network_changes += 1
-            for _ in range(READS_MAX):
-                changes += [(True, route) for route in routes(self.netlink, 0, [socket.AF_INET6])]
-                meanwhile = self._changes.read()
-                if meanwhile == []:
-                    break  # while routes change, the kernel leaves out others
-                changes += meanwhile or []
+            changes = self._read_all()
         listed = cache(lambda: {route.destination.start for route in routes(self.netlink, 0, [socket.AF_INET6])})
         for is_new, route in changes:
             start, size = route.destination.start, route.destination.size
-            self.network_changes += size > 1
+            if size > 1:
+                self.network_changes += 1
             ticket = read_ticket(start) if size == 1 else None
             if not is_new:
                 self._on_delete(start, ticket)
@@ -89,6 +85,17 @@ class Table:
                 if not known:
                     self._numbers.pop(ticket.address, None)
         return self._numbers
+
+    def _read_all(self) -> list[tuple[bool, Route]]:
+        """Return all routes of IPv6 as new ones, and the changes that came meanwhile."""
+        changes: list[tuple[bool, Route]] = []
+        for _ in range(READS_MAX):
+            changes += [(True, route) for route in routes(self.netlink, 0, [socket.AF_INET6])]
+            meanwhile = self._changes.read()
+            if meanwhile == []:
+                break  # while routes change, the kernel leaves out others
+            changes += meanwhile or []
+        return changes
 
     def forget(self) -> None:
         """Read all tickets again next time. The kernel need not tell of all deleted routes."""
@@ -146,11 +153,11 @@ def routed(addresses: Collection[int]) -> frozenset[int]:
 
     Both stay while the ringipam daemon of their host is down. The ticket can arrive seconds after the route.
     """
-    found = []
+    singles = []
     with unless_short(), Netlink() as netlink:  # without netlink, this host gets no such routes either
-        found = _singles(netlink)
-    tickets = {ticket.address for route in found if (ticket := read_ticket(route.destination.start))}
-    learned = {route.destination.start for route in found if route.is_learned}
+        singles = _singles(netlink)
+    tickets = {ticket.address for route in singles if (ticket := read_ticket(route.destination.start))}
+    learned = {route.destination.start for route in singles if route.is_learned}
     return frozenset(address for address in addresses if address in learned or encoded(address) in tickets)
 
 
@@ -166,7 +173,9 @@ def is_routed(address: int) -> bool:
 def _drawn(parts: Sequence[Range]) -> Iterator[int]:
     """Yield some random addresses of these."""
     total = sum(part.size for part in parts)
-    return (nth(parts, secrets.randbelow(total)) for _ in range(RANDOM_TRIES if total else 0))
+    if total:
+        for _ in range(RANDOM_TRIES):
+            yield nth(parts, secrets.randbelow(total))
 
 
 def _shuffled(parts: Sequence[Range]) -> Iterator[int]:
