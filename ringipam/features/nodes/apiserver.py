@@ -93,7 +93,9 @@ class ApiServer:
 
     def addresses(self, *, may_be_old: bool) -> dict[str, str]:
         """Return the first InternalIP of each Node that has one. A list that may be old comes from a cache."""
-        query = {"includeObject": "None"} | ({"resourceVersion": "0"} if may_be_old else {})
+        query = {"includeObject": "None"}
+        if may_be_old:
+            query["resourceVersion"] = "0"
         table = self._list(self._read("ca.crt"), "Table", _Table, query)
         found = {}
         for row in table.rows or ():

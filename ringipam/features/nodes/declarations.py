@@ -90,7 +90,9 @@ class Declarations(Part):
 
     def _text(self, before: Declaration | None) -> str:
         """Return what to declare. Until the API server names a UID, the peer stays the Node that it was."""
-        node = self._told if self._told is not None and (self._told.uid or before is None) else before
+        node: Declaration | DeclareNode | None = before
+        if self._told is not None and (self._told.uid or before is None):
+            node = self._told
         if node is None or not self.settings.kubernetes_remove_deleted:
             return ""
         return json.encode(Declaration(node.cluster, node.uid, any(map(is_made_by_hand, self.leases)))).decode()
@@ -100,5 +102,7 @@ class Declarations(Part):
         taken = self._owners()
         free = [slot for number in range(SLOTS_MAX) if (slot := f"{SLOT}{number}") not in taken]
         used_before = [slot for slot in free if slot in self.shared.documents]
-        choices = used_before or ([] if without_room(self._peer) else free)
+        choices = used_before
+        if not used_before and not without_room(self._peer):
+            choices = free
         return [self.rng.pick(choices)] if choices else []

@@ -36,8 +36,11 @@ async def open_host(host: Host) -> AsyncIterator[None]:
         return
     nodes = _Nodes(host)
     host.warn_by(nodes.warnings)
-    steps: list[Step] = [nodes.dial] if config.kubernetes_peers else []
-    steps += [nodes.declare, nodes.remove] if config.kubernetes_remove_deleted else []
+    steps: list[Step] = []
+    if config.kubernetes_peers:
+        steps.append(nodes.dial)
+    if config.kubernetes_remove_deleted:
+        steps += [nodes.declare, nodes.remove]
     async with running(*(partial(nodes.repeat, step) for step in steps)):
         yield
 

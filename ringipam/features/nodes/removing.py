@@ -66,7 +66,7 @@ class Removing(Part):
         if self.me not in declared:
             return {}
         # One ring can span several clusters. An API server knows nothing about the Nodes of another cluster.
-        declared = {peer: one for peer, one in declared.items() if one.cluster == declared[self.me].cluster}
+        declared = {peer: node for peer, node in declared.items() if node.cluster == declared[self.me].cluster}
         if min((peer for peer in declared if members.reachable(peer) and members.stays(peer)), default="") != self.me:
             return {}
         return {peer: declared[peer] for peer in sorted(silent) if peer in declared and declared[peer].uid}
@@ -89,8 +89,8 @@ class Removing(Part):
         """Return the peers to remove now, and warn of the others whose Nodes were deleted."""
         existing = set(verb.uids.values())
         silent = self._silent().items()
-        deleted = {peer: one for peer, one in silent if one.cluster == verb.cluster and one.uid not in existing}
-        left = {peer: why for peer, one in deleted.items() if (why := self._why_by_hand(peer, one, verb))}
+        deleted = {peer: node for peer, node in silent if node.cluster == verb.cluster and node.uid not in existing}
+        left = {peer: why for peer, node in deleted.items() if (why := self._why_by_hand(peer, node, verb))}
         for peer, why in left.items():
             self.effects.warn(
                 f"{WARNING} {peer}",
@@ -98,7 +98,11 @@ class Removing(Part):
                 " wait for it. Check that its machine is off. Then remove the peer",
             )
         due = tuple(peer for peer in deleted if peer not in left)[:TARGETS_MAX]
-        unheard = (one.peer for one in self.members.all() if one.health is not Health.ALIVE and not one.standing.gone)
+        unheard = (
+            member.peer
+            for member in self.members.all()
+            if member.health is not Health.ALIVE and not member.standing.gone
+        )
         missing = sorted(set(unheard).difference(due)) if due else []
         if missing:
             self.effects.warn(
