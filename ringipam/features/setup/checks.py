@@ -91,8 +91,8 @@ def _clock_ahead_s(address: int, wall_s: Callable[[], float]) -> float | None:
             opened.settimeout(left_s)
             packet = opened.recv(256)
             with suppress(struct.error):
-                kind, its, time_ms = TIMES.unpack_from(packet, 4 * (packet[0] & 0xF))
-                if (kind, its) == (TIMESTAMP_REPLY, identifier) and time_ms < 1000 * DAY_S:
+                kind, echoed, time_ms = TIMES.unpack_from(packet, 4 * (packet[0] & 0xF))
+                if (kind, echoed) == (TIMESTAMP_REPLY, identifier) and time_ms < 1000 * DAY_S:
                     return round(float(time_ms / 1000 - wall_s() + DAY_S / 2) % DAY_S - DAY_S / 2, 1) or 0.0
     return None
 

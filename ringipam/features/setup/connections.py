@@ -61,7 +61,9 @@ class Connections:
     """Looks at the host and asks the user. It changes nothing: the steps do. Raises RequestError."""
 
     def __init__(self, options: Namespace, dialogue: Dialogue, record: Record) -> None:
-        self._options, self._dialogue, self._record = options, dialogue, record
+        self._options = options
+        self._dialogue = dialogue
+        self._record = record
         self._own = read_settings(CONFIG, PublicConfig) if CONFIG.exists() else {}
         """The settings that the operator has chosen."""
         self.before_the_start: list[Step] = []
@@ -244,9 +246,8 @@ class Connections:
 
     def _docker_bridge(self) -> None:
         if "docker" not in self.connected:
-            self._dialogue.warn(
-                ["--docker-bridge does nothing, as Docker is not connected"] * self._options.docker_bridge
-            )
+            if self._options.docker_bridge:
+                self._dialogue.warn(["--docker-bridge does nothing, as Docker is not connected"])
             return
         if not (service.is_of_root() or "docker-api" in self.connected or "docker_api" in self._own):
             self._dialogue.warn(["Docker's containers have no names in DNS until you run `setup --read-docker-api`"])
@@ -274,7 +275,8 @@ class Connections:
             )
             return
         self.connected.append("docker-bridge")
-        self.next_steps += [f"for a plain `docker run`, {done['next']}"] if done["next"] else []
+        if done["next"]:
+            self.next_steps.append(f"for a plain `docker run`, {done['next']}")
 
     # ── the page ─────────────────────────────────────────────────────────────────────────────────
 

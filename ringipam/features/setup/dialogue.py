@@ -38,7 +38,8 @@ class Dialogue:
         """Ask until `parse` accepts the answer. The end of the input ends the program."""
         for _ in range(TRIES):
             try:
-                return parse((getpass(f"{question}: ", sys.stderr) if secret else _line(question)).strip())
+                answer = getpass(f"{question}: ", sys.stderr) if secret else _line(question)
+                return parse(answer.strip())
             except RequestError as error:
                 warn(error.message)
             except EOFError:

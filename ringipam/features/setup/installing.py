@@ -46,6 +46,7 @@ from ringipam.node.store.files import replace_file
 from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
+from ringipam.terminal.paths import Path as TestedPath
 from ringipam.terminal.paths import check_handshakes, check_paths
 from ringipam.terminal.progress import waits_for_daemon
 
@@ -87,52 +88,23 @@ class _Setup:
 
     def run(self) -> None:
         options, dialogue = self._options, self._dialogue
-        if options.tunnels and "routes" not in FEATURES:
-            raise RequestError("--tunnels needs the feature `routes`, which this installation lacks")
-        if options.no_wait and (options.cni or options.docker_bridge):
-            raise RequestError("--cni and --docker-bridge need the ring: give them to a `setup` without --no-wait")
+        self._check_options()
         lacks_address = self._is_running and not options.no_wait and not _has_address()
         if not self._is_running:
             self._steps += service.preparations(self._record)
         config, role, survey = self._configured() if os.path.lexists(CONFIG) else self._new()
         dialogue.warn(checks.firewall_warnings("tcp"))
         is_prepared = self._wants_tunnels or self._is_in_tunnels()
-        rights = self._for_tunnels() if is_prepared else []
-        connections = Connections(options, dialogue, self._record)
-        self._steps += routers.protections(self._record) if self._has_ipv6(role) else ()
-        start = self._start(has_changes=connections.change_the_daemon or bool(rights))
-        self._steps += [*rights, *connections.before_the_start, *start, *connections.after_the_start]
+        connections = self._plan_the_start(role, with_tunnels=is_prepared)
         dialogue.carry_out(self._steps)
         found: dict[str, object] = {"ranges": list(map(str, role.ranges)), "cluster": role.cluster or None}
         lines: list[str] = []
-        tested = []
+        tested: list[TestedPath] = []
         if options.no_wait and not options.dry_run:
             lines.append("the daemon runs. To wait for the ring and test it, run `ringipam setup` again")
         elif not options.dry_run:
-            self._is_running = True
-            with Client(SYSTEM_SOCKET) as daemon:
-                lease = self._address(daemon)
-            if (in_tunnels := self._is_in_tunnels()) and not is_prepared:
-                self._follow_into_tunnels()
-            with Client(SYSTEM_SOCKET) as daemon:
-                if in_tunnels:
-                    tested, status = check_handshakes(daemon), daemon.status()
-                    connections.fit_into_tunnels()
-                else:
-                    status, tested = daemon.status(), check_paths(daemon, lease.at)
-            dialogue.warn(text for text in status["warnings"] if text != FOUNDED_ALONE)
-            if options.tunnels and not in_tunnels and not any("--tunnels" in text for text in status["warnings"]):
-                dialogue.warn([NO_TUNNELS if status["routes"] != "off" else NO_ROUTES])
-            paths.tell(dialogue, tested, in_tunnels=in_tunnels)
-            address = lease.interface
-            ranges = [one["range"] for one in status["ranges"]]
-            found = {"ranges": ranges, "cluster": status["cluster"], "address": address, "tunnels": in_tunnels}
-            lines += connections.next_steps
-            if role.kind == "first":
-                known_as = options.advertise or config.advertise or config.name
-                there = f"run `ringipam setup {known_as}` there"
-                lines.append(f"to add a host, {there}; it asks for the password in {PASSWORD} here")
-            lines.append(f"{config.name} is ready. Its first address (`ringipam release {SETUP}` frees it): {address}")
+            found, tested = self._test_the_ring(connections, is_prepared=is_prepared)
+            lines += self._last_words(config, role, connections, str(found["address"]))
         result = {
             "dry_run": options.dry_run,
             "changed": bool(self._steps) or lacks_address,
@@ -150,13 +122,75 @@ class _Setup:
         }
         print_answer(options, result, *lines)
 
+    def _check_options(self) -> None:
+        options = self._options
+        if options.tunnels and "routes" not in FEATURES:
+            raise RequestError("--tunnels needs the feature `routes`, which this installation lacks")
+        if options.no_wait and (options.cni or options.docker_bridge):
+            raise RequestError("--cni and --docker-bridge need the ring: give them to a `setup` without --no-wait")
+
+    def _plan_the_start(self, role: Role, *, with_tunnels: bool) -> Connections:
+        """Add the steps that connect the runtimes and start the daemon."""
+        rights = self._for_tunnels() if with_tunnels else []
+        connections = Connections(self._options, self._dialogue, self._record)
+        if self._has_ipv6(role):
+            self._steps += routers.protections(self._record)
+        start = self._start(has_changes=connections.change_the_daemon or bool(rights))
+        self._steps += [*rights, *connections.before_the_start, *start, *connections.after_the_start]
+        return connections
+
+    def _test_the_ring(
+        self, connections: Connections, *, is_prepared: bool
+    ) -> tuple[dict[str, object], list[TestedPath]]:
+        """Get the first address, and test the ways to the other hosts. Returns facts for the result, and the tests."""
+        options, dialogue = self._options, self._dialogue
+        self._is_running = True
+        with Client(SYSTEM_SOCKET) as daemon:
+            lease = self._address(daemon)
+        if (in_tunnels := self._is_in_tunnels()) and not is_prepared:
+            self._follow_into_tunnels()
+        with Client(SYSTEM_SOCKET) as daemon:
+            if in_tunnels:
+                tested = check_handshakes(daemon)
+                status = daemon.status()
+                connections.fit_into_tunnels()
+            else:
+                status = daemon.status()
+                tested = check_paths(daemon, lease.at)
+        dialogue.warn(text for text in status["warnings"] if text != FOUNDED_ALONE)
+        if options.tunnels and not in_tunnels and not any("--tunnels" in text for text in status["warnings"]):
+            dialogue.warn([NO_TUNNELS if status["routes"] != "off" else NO_ROUTES])
+        paths.tell(dialogue, tested, in_tunnels=in_tunnels)
+        address = lease.interface
+        ranges = [shown["range"] for shown in status["ranges"]]
+        facts: dict[str, object] = {
+            "ranges": ranges,
+            "cluster": status["cluster"],
+            "address": address,
+            "tunnels": in_tunnels,
+        }
+        return facts, tested
+
+    def _last_words(self, config: Config, role: Role, connections: Connections, address: str) -> list[str]:
+        lines = list(connections.next_steps)
+        if role.kind == "first":
+            known_as = self._options.advertise or config.advertise or config.name
+            there = f"run `ringipam setup {known_as}` there"
+            lines.append(f"to add a host, {there}; it asks for the password in {PASSWORD} here")
+        lines.append(f"{config.name} is ready. Its first address (`ringipam release {SETUP}` frees it): {address}")
+        return lines
+
     def _has_ipv6(self, role: Role) -> bool:
         has_ring = self._is_running or (SYSTEM_DATA / DATABASE).exists()
-        return any(one.family == 6 for one in (*role.ranges, *(self._ranges_of_the_ring() if has_ring else ())))
+        ranges = list(role.ranges)
+        if has_ring:
+            ranges += self._ranges_of_the_ring()
+        return any(cidr.family == 6 for cidr in ranges)
 
     def _start(self, *, has_changes: bool) -> Iterator[Step]:
         if not self._is_running:
-            self._dialogue.warn([] if service.has_systemd() else [NO_SYSTEMD])
+            if not service.has_systemd():
+                self._dialogue.warn([NO_SYSTEMD])
             yield service.starting(self._record)
         elif "service" in self._record.made:
             if has_changes or self._record.restart_is_due:
@@ -226,7 +260,10 @@ class _Setup:
             write = partial(replace_file, PASSWORD, password)
             self._steps.append(self._record.making("password", f"write {PASSWORD}", write))
         settings: dict[str, object] = {"name": config.name, "password_file": str(PASSWORD), "peers": peers}
-        settings |= {"init": "observer"} if role.kind == "join" else {"iprange": list(map(str, role.ranges))}
+        if role.kind == "join":
+            settings["init"] = "observer"
+        else:
+            settings["iprange"] = list(map(str, role.ranges))
         if self._wants_tunnels:  # release 0.4 refuses the setting, also as `false`
             settings["tunnels"] = True
         text = (HEADER + tomli_w.dumps(settings | self._given)).encode()
@@ -244,11 +281,9 @@ class _Setup:
         if not (SYSTEM_DATA / DATABASE).exists():
             return options.name, None
         stored = _stored()
-        peer, cluster, ranges = (
-            stored.meta.get(keys.PEER.name, ""),
-            stored.meta.get(keys.CLUSTER.name),
-            tuple(stored.cidrs),
-        )
+        peer = stored.meta.get(keys.PEER.name, "")
+        cluster = stored.meta.get(keys.CLUSTER.name)
+        ranges = tuple(stored.cidrs)
         name = name_of(peer) or options.name
         if options.name not in (None, name):
             raise RequestError(f"the data in {SYSTEM_DATA} belongs to {name}, not to {options.name}")
@@ -295,7 +330,9 @@ class _Setup:
 
     def _given_password(self) -> bytes | None:
         path = self._options.password_file
-        return None if path is None else read_bytes("/dev/stdin" if path == "-" else path, f"--password-file {path}")
+        if path is None:
+            return None
+        return read_bytes("/dev/stdin" if path == "-" else path, f"--password-file {path}")
 
     # ── a host with a configuration ──────────────────────────────────────────────────────────────
 
@@ -365,7 +402,7 @@ class _Setup:
         if not self._is_running:
             return tuple(_stored().cidrs)
         with Client(SYSTEM_SOCKET) as daemon:
-            return tuple(parse_range(one["range"]) for one in daemon.status()["ranges"])
+            return tuple(parse_range(shown["range"]) for shown in daemon.status()["ranges"])
 
     # ── the first address ────────────────────────────────────────────────────────────────────────
 

@@ -30,24 +30,24 @@ DOCKER = Path("/etc/docker/daemon.json")
 
 def in_use(hosts: Iterable[int]) -> dict[Cidr, str]:
     """Return the networks that this host knows of, each with who uses it. `hosts` are the addresses of other hosts."""
-    found = {_single(address): "another host" for address in hosts}
-    found |= {_single(address): "a name server" for address in _name_servers()}
-    found |= dict.fromkeys(_docker_pools(), f"Docker, by {DOCKER}")
+    users = {_single(address): "another host" for address in hosts}
+    users |= {_single(address): "a name server" for address in _name_servers()}
+    users |= dict.fromkeys(_docker_pools(), f"Docker, by {DOCKER}")
     with Netlink() as netlink:
         for route in routes(netlink, 0):
             if route.protocol != PROTOCOL and route.destination.prefix_len >= SHORTEST[route.destination.family]:
-                found[route.destination] = "a route of this host"
+                users[route.destination] = "a route of this host"
             if route.gateway is not None:
-                found[_single(route.gateway)] = "a router"
-        found |= {one.interface.network[0]: "a network of this host" for one in present_addresses(netlink)}
-    return found
+                users[_single(route.gateway)] = "a router"
+        users |= {present.interface.network[0]: "a network of this host" for present in present_addresses(netlink)}
+    return users
 
 
 def propose(used: Iterable[Cidr]) -> Cidr | None:
     """Return a large private range that overlaps nothing, or None. Hosts in one network find the same."""
-    taken = [one.range for one in (*used, *(parse_cidr(text) for texts in USUAL.values() for text in texts))]
+    taken = [cidr.range for cidr in (*used, *(parse_cidr(text) for texts in USUAL.values() for text in texts))]
     for length in LENGTHS:
-        for within in (one for one in map(parse_cidr, SEARCHED) if one.prefix_len <= length):
+        for within in (cidr for cidr in map(parse_cidr, SEARCHED) if cidr.prefix_len <= length):
             for start in range(within.start, within.range.end, 1 << (32 - length)):
                 if not any(map(Cidr(start, length).range.intersect, taken)):
                     return Cidr(start, length)
@@ -56,10 +56,10 @@ def propose(used: Iterable[Cidr]) -> Cidr | None:
 
 def overlaps(ranges: Iterable[Cidr], used: Mapping[Cidr, str]) -> Iterator[str]:
     """Yield a warning for each range that overlaps something."""
-    for one in ranges:
-        if found := [f"{other} ({who})" for other, who in used.items() if one.range.intersect(other.range)]:
-            others = ", ".join(found[:3])
-            yield f"{one} overlaps {others}: choose another range, or set `exclude` on every host"
+    for cidr in ranges:
+        if overlapped := [f"{network} ({who})" for network, who in used.items() if cidr.range.intersect(network.range)]:
+            others = ", ".join(overlapped[:3])
+            yield f"{cidr} overlaps {others}: choose another range, or set `exclude` on every host"
 
 
 def _single(address: int) -> Cidr:

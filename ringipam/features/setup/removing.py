@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import shutil
 from argparse import Namespace
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from ringipam import Client
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
@@ -54,8 +55,10 @@ def uninstall(options: Namespace) -> None:
             is_edited = CONFIG.exists() and digest(CONFIG.read_bytes()) != record.config_sha256
             stays = is_edited or (record.has_settings and not options.delete_data)
             kept += [path for path in (CONFIG, PASSWORD) if path.exists() and stays]
-            kept += [PASSWORD] if PASSWORD.exists() and "password" not in record.made and not stays else []
-            kept += [SYSTEM_DATA] if SYSTEM_DATA.exists() and not options.delete_data else []
+            if PASSWORD.exists() and "password" not in record.made and not stays:
+                kept.append(PASSWORD)
+            if SYSTEM_DATA.exists() and not options.delete_data:
+                kept.append(SYSTEM_DATA)
             leases = _known_leases()
             obstacles = Obstacles()
             obstacles.look_for_blocks(leases)
@@ -93,45 +96,68 @@ def _known_leases() -> list[Lease]:
     return []
 
 
-def _departure(options: Namespace, dialogue: Dialogue, obstacles: Obstacles) -> Iterator[Step]:
-    """Yield the steps that end this host's part in the ring. Raises RequestError if they would not be safe."""
-    is_member = may_have_leases = (SYSTEM_DATA / DATABASE).exists()
-    has_last_users, by_routes, managed = False, [], []
+class _Standing(NamedTuple):
+    """What this host is to its ring, and what may still depend on it."""
+
+    is_member: bool
+    may_have_leases: bool
+    cannot_leave: str = ""
+    has_last_users: bool = False
+    by_routes: Sequence[Lease] = ()
+    managed: Sequence[Cidr] = ()
+
+
+def _standing_with_daemon(options: Namespace) -> _Standing:
+    with Client(SYSTEM_SOCKET) as daemon:
+        waits_for_daemon(partial(Client, SYSTEM_SOCKET))
+        status = daemon.status()
+        peers = daemon.peers()["peers"]
+        leases = with_helpers(daemon.leases())
+        is_last = not any(peer["state"] == "alive" and peer["linked"] for peer in peers)  # their data may be gone
+        last_known = []
+        if is_last and options.delete_data:
+            last_known = with_helpers(daemon.leases(cluster=status["state"] != "left"))
+    has_others = any(peer["state"] not in GONE for peer in peers)
+    is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
     cannot_leave = ""
-    if service.daemon_process() is not None:
-        with Client(SYSTEM_SOCKET) as daemon:
-            waits_for_daemon(partial(Client, SYSTEM_SOCKET))
-            status, peers = daemon.status(), daemon.peers()["peers"]
-            leases = with_helpers(daemon.leases())
-            is_last = not any(peer["state"] == "alive" and peer["linked"] for peer in peers)  # their data may be gone
-            last_known = (
-                with_helpers(daemon.leases(cluster=status["state"] != "left"))
-                if is_last and options.delete_data
-                else []
-            )
-        has_others = any(peer["state"] not in GONE for peer in peers)
-        by_routes = [lease for lease in leases if lease.ticket]
-        managed = [parse_cidr(one["range"]) for one in status["ranges"]]
-        may_have_leases = status["leases"] > sum(map(_has_no_user, leases))
+    if is_member and status["state"] == "fenced" and not options.no_leave:
+        cannot_leave = f"a fenced host cannot leave, so mend that first, or give --no-leave: {status['reason']}"
+    return _Standing(
+        is_member=is_member,
+        may_have_leases=status["leases"] > sum(map(_has_no_user, leases)),
+        cannot_leave=cannot_leave,
         # `status` does not count users, machines and devices, which outlive every host but the last.
-        has_last_users = any(lease.class_ != GROUP and not _has_no_user(lease) for lease in last_known)
-        is_member = bool(status["cluster"]) and has_others and status["state"] != "left"
-        if is_member and status["state"] == "fenced" and not options.no_leave:
-            cannot_leave = f"a fenced host cannot leave, so mend that first, or give --no-leave: {status['reason']}"
-    elif is_member and not options.no_leave:
+        has_last_users=any(lease.class_ != GROUP and not _has_no_user(lease) for lease in last_known),
+        by_routes=[lease for lease in leases if lease.ticket],
+        managed=[parse_cidr(shown["range"]) for shown in status["ranges"]],
+    )
+
+
+def _standing_without_daemon(options: Namespace) -> _Standing:
+    has_data = (SYSTEM_DATA / DATABASE).exists()
+    cannot_leave = ""
+    if has_data and not options.no_leave:
         cannot_leave = (
             "the daemon is not running, so this host cannot leave its ring: start it with `ringipam setup`, or give"
             " --no-leave"
         )
-    may_have_leases = may_have_leases or _has_routed_holders(managed)
-    leaves = is_member and not options.no_leave and _wants_to_leave(options, dialogue, obstacles, cannot_leave)
+    return _Standing(is_member=has_data, may_have_leases=has_data, cannot_leave=cannot_leave)
+
+
+def _departure(options: Namespace, dialogue: Dialogue, obstacles: Obstacles) -> Iterator[Step]:
+    """Yield the steps that end this host's part in the ring. Raises RequestError if they would not be safe."""
+    is_running = service.daemon_process() is not None
+    standing = _standing_with_daemon(options) if is_running else _standing_without_daemon(options)
+    is_member = standing.is_member
+    may_have_leases = standing.may_have_leases or _has_routed_holders(standing.managed)
+    leaves = is_member and not options.no_leave and _wants_to_leave(options, dialogue, obstacles, standing.cannot_leave)
     if leaves:
         is_member = may_have_leases = False  # otherwise the step fails
         yield Step(LEAVE, partial(_leave, options))
-    elif by_routes and options.drop_leases:  # with the data, their tickets would come back
-        yield Step("release the addresses that are unique by routes", partial(_release, by_routes))
+    elif standing.by_routes and options.drop_leases:  # with the data, their tickets would come back
+        yield Step("release the addresses that are unique by routes", partial(_release, standing.by_routes))
     may_have_leases = may_have_leases and not options.drop_leases
-    if options.delete_data and (may_have_leases or (has_last_users and not options.drop_leases)):
+    if options.delete_data and (may_have_leases or (standing.has_last_users and not options.drop_leases)):
         obstacles.add(
             f"containers, users, machines or devices may still use addresses that only {SYSTEM_DATA} knows of: once"
             " none does, give --drop-leases"
@@ -170,7 +196,9 @@ def _what_stays(*, is_member: bool) -> Iterator[str]:
             " Then run `ringipam remove-peer` on another host"
         )
     with Netlink() as netlink:
-        spares = [address_text(one.interface.address) for one in present_addresses(netlink) if one.tag == SPARE]
+        spares = [
+            address_text(present.interface.address) for present in present_addresses(netlink) if present.tag == SPARE
+        ]
     if spares:
         yield f"these spare addresses stay on their interfaces until you delete them or reboot: {', '.join(spares)}"
     with suppress(FileNotFoundError):
@@ -183,14 +211,14 @@ def _what_stays(*, is_member: bool) -> Iterator[str]:
             )
 
 
-def _has_routed_holders(managed: list[Cidr]) -> bool:
+def _has_routed_holders(managed: Sequence[Cidr]) -> bool:
     """Whether this host publishes addresses outside the ranges. Their leases may be lost."""
     with Netlink() as netlink:
-        own = [one.destination for one in routes(netlink) if one.destination.size == 1 and not one.device]
-    return any(all(prefix.start not in one.range for one in managed) for prefix in own)
+        own = [route.destination for route in routes(netlink) if route.destination.size == 1 and not route.device]
+    return any(all(prefix.start not in cidr.range for cidr in managed) for prefix in own)
 
 
-def _release(leases: list[Lease]) -> None:
+def _release(leases: Sequence[Lease]) -> None:
     with Client(SYSTEM_SOCKET) as daemon:
         for lease in leases:
             with suppress(NotFoundError):
@@ -202,14 +230,17 @@ def _leave(options: Namespace) -> None:
     with Client(SYSTEM_SOCKET) as daemon:
         leases = with_helpers(daemon.leases())
         has_containers = any(lease.class_ == CONTAINER and not _has_no_user(lease) for lease in leases)
-        first = [] if has_containers else [one for one in leases if one.id == SETUP]  # `leave` refuses, or drops all
+        first = (
+            [] if has_containers else [lease for lease in leases if lease.id == SETUP]
+        )  # `leave` refuses, or drops all
         _release(first)
         try:
             daemon.leave(options.drop_leases, options.timeout)
         except RingIpamError as error:
-            for lease in () if isinstance(error, RequestTimeoutError) else first:
-                with suppress(RingIpamError):
-                    daemon.claim(SETUP, lease.interface)
+            if not isinstance(error, RequestTimeoutError):
+                for lease in first:
+                    with suppress(RingIpamError):
+                        daemon.claim(SETUP, lease.interface)
             raise RequestError(f"nothing was removed, as this host has not left the ring: {error.message}") from None
 
 
@@ -244,7 +275,10 @@ def _remove_unit() -> None:
 
 def _delete_data() -> None:
     for path in SYSTEM_DATA.iterdir():
-        (shutil.rmtree if path.is_dir() and not path.is_symlink() else Path.unlink)(path)
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
     with suppress(OSError):  # it is a mount point, or a link
         SYSTEM_DATA.rmdir()
 

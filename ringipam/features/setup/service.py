@@ -171,9 +171,10 @@ def give(path: Path, user: str) -> None:
     """Give a file, or a directory with its contents, to a user. Links inside it are not followed."""
     entry = pwd.getpwnam(user)
     os.chown(path, entry.pw_uid, entry.pw_gid)
-    for _, directories, names, descriptor in os.fwalk(path.resolve()) if path.is_dir() else ():
-        for name in (*directories, *names):
-            os.chown(name, entry.pw_uid, entry.pw_gid, dir_fd=descriptor, follow_symlinks=False)
+    if path.is_dir():
+        for _, directories, names, descriptor in os.fwalk(path.resolve()):
+            for name in (*directories, *names):
+                os.chown(name, entry.pw_uid, entry.pw_gid, dir_fd=descriptor, follow_symlinks=False)
 
 
 def stop() -> None:

@@ -68,7 +68,8 @@ class Survey:
                 raise RequestError("start a host of the ring, or open the way to it; then run `ringipam setup` again")
             if time.monotonic() > end_s:
                 advice = ". Check the names, and that their port is open"
-                advice += ". To form a new ring together, give all hosts the same --iprange" if may_form else ""
+                if may_form:
+                    advice += ". To form a new ring together, give all hosts the same --iprange"
                 raise RequestTimeoutError(f"no ring was found, and nothing was changed ({found}){advice}")
             waits_for(f"a host that has a ring ({found})")
             time.sleep(AGAIN_S)
@@ -88,8 +89,9 @@ class Survey:
         The daemon waits for them too, but it cannot hear those with another password.
         """
         waits_for("calls from hosts that already know this one")
-        for caller in greetings.callers(self._contexts, OLDER_RING_MS / 1000) if self._contexts else ():
-            roles.check_caller(caller, can_join)
+        if self._contexts:
+            for caller in greetings.callers(self._contexts, OLDER_RING_MS / 1000):
+                roles.check_caller(caller, can_join)
 
     def _ask_all(self) -> None:
         if contexts := self._contexts:

@@ -23,7 +23,7 @@ def for_a_daemon() -> str:
     """Return a sentence for an error, or "" if the daemon that runs has other hosts in its ring."""
     with suppress(RingIpamError), Client(SYSTEM_SOCKET) as daemon:
         process, peers = service.daemon_process(), daemon.peers()["peers"]
-        if process and (SYSTEM_DATA / DATABASE).exists() and all(one["state"] in GONE for one in peers):
+        if process and (SYSTEM_DATA / DATABASE).exists() and all(peer["state"] in GONE for peer in peers):
             return _advice(f"{_disconnection()}kill {process} && {DELETE}")
     return ""
 
@@ -35,7 +35,7 @@ def for_data(stored: Stored) -> str:
         return ""
     if not BRIDGE_COPY.exists():
         return _advice(DELETE)
-    ranges = " ".join(f"--iprange {one}" for one in stored.cidrs)
+    ranges = " ".join(f"--iprange {cidr}" for cidr in stored.cidrs)
     return _advice(f"ringipam launch --dns {ranges} & {_disconnection()}kill $! && {DELETE}")
 
 
