@@ -59,24 +59,24 @@ def as_list(name: str, value: object) -> list[Any]:
 
 
 def as_texts(name: str, value: object) -> list[str]:
-    return [as_text(f"each of {name}", one) for one in as_list(name, value)]
+    return [as_text(f"each of {name}", element) for element in as_list(name, value)]
 
 
 def as_mapping(name: str, value: object) -> dict[Any, Any]:
     """Addresses and networks in it become text."""
     if not isinstance(value, Mapping):
         raise wrong_type(name, "a dictionary", value)
-    return {key: _without_objects(one) for key, one in value.items()}
+    return {key: _without_objects(inner) for key, inner in value.items()}
 
 
 def as_text_mapping(name: str, value: object) -> dict[str, str]:
     found = as_mapping(name, value)
-    return {as_text(f"each key of {name}", key): as_text(f"each value of {name}", one) for key, one in found.items()}
+    return {as_text(f"each key of {name}", key): as_text(f"each value of {name}", text) for key, text in found.items()}
 
 
 def _without_objects(value: object) -> object:
     if isinstance(value, Mapping):
-        return {key: _without_objects(one) for key, one in value.items()}
+        return {key: _without_objects(inner) for key, inner in value.items()}
     if isinstance(value, list | tuple):
         return list(map(_without_objects, value))
     return str(value) if isinstance(value, Address | Network) else value

@@ -28,9 +28,9 @@ def read_closed(contents: Mapping[str, str]) -> dict[Cidr, Closed]:
 
 def open_ranges(shown: Iterable[Mapping[str, Any]]) -> list[Cidr]:
     """Return those of the `ranges` in a status that are neither draining nor retired."""
-    return [parse_cidr(one["range"]) for one in shown if "state" not in one]
+    return [parse_cidr(report["range"]) for report in shown if "state" not in report]
 
 
 def closed_ranges(shown: Iterable[Mapping[str, Any]]) -> tuple[Cidr, ...]:
     """Return those of the `ranges` in a status that are draining or retired."""
-    return tuple(parse_cidr(one["range"]) for one in shown if "state" in one)
+    return tuple(parse_cidr(report["range"]) for report in shown if "state" in report)

@@ -132,8 +132,11 @@ def check_timeout(seconds: float) -> float:
 def parse_endpoint(text: str, port_default: int | None = PORT_DEFAULT) -> tuple[str, int]:
     """Parse `HOST:PORT`, `HOST`, `[V6]:PORT` or an IPv6 address; raises RequestError."""
     match = re.fullmatch(r"\[([^\]\s]+)\](?::(\d{1,5}))?|([^:\s\[\]]*):(\d{1,5})|([^\s\[\]]+)", text)
-    host = (match[1] or match[3] or match[5] or "") if match else ""
-    port = (match[2] or match[4] or port_default) if match else None
+    host = ""
+    port: str | int | None = None
+    if match:
+        host = match[1] or match[3] or match[5] or ""
+        port = match[2] or match[4] or port_default
     if port is None or not text.isprintable() or (":" in host and not _is_ipv6(host)):
         raise RequestError(f"not of the form HOST:PORT: {text!r}")
     if int(port) > PORT_MAX:
@@ -330,11 +333,11 @@ class Config:
     commands: dict[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        for one in fields(self):
-            value, hint = getattr(self, one.name), str(one.type)
+        for setting in fields(self):
+            value, hint = getattr(self, setting.name), str(setting.type)
             convert_to = CONVERTERS.get(hint.removesuffix(" | None"))  # a subclass may have fields of other types
             if convert_to and not (value is None and hint.endswith(" | None")):
-                object.__setattr__(self, one.name, convert_to(one.name, value))
+                object.__setattr__(self, setting.name, convert_to(setting.name, value))
         self._check()
 
     def _check(self) -> None:
@@ -377,7 +380,9 @@ class Config:
             raise RequestError("--kubernetes-peers dials the other Nodes on the port of --listen, which cannot be 0")
 
     def _check_ranges(self) -> None:
-        subnet, exclude, ranges = self.default_subnet, self.excluded, self.ranges
+        subnet = self.default_subnet
+        exclude = self.excluded
+        ranges = self.ranges
         if not ranges:
             has_ring = os.path.exists(self.data_dir / DATABASE)  # the database may contain the ranges
             if not has_ring and self.init != "observer" and (self.init is not None or not self.peers):
@@ -388,15 +393,15 @@ class Config:
             return
         if len(ranges) > RANGES_MAX:
             raise RequestError(f"{len(ranges)} ranges were given with --iprange, at most {RANGES_MAX} are allowed")
-        for one, other in pairwise(ranges):
-            if one.range.end > other.start:
-                raise RequestError(f"--iprange {other} lies inside --iprange {one}")
+        for lower, higher in pairwise(ranges):
+            if lower.range.end > higher.start:
+                raise RequestError(f"--iprange {higher} lies inside --iprange {lower}")
         outside = f"is outside --iprange {' or '.join(map(str, ranges))}: add its range with another --iprange"
         # The subnet may be larger than the range. Addresses outside the range can then be set by hand.
-        if subnet is not None and not any(subnet.range.intersect(one.range) for one in ranges):
+        if subnet is not None and not any(subnet.range.intersect(cidr.range) for cidr in ranges):
             raise RequestError(f"--subnet {subnet} {outside}")
         for text, excluded in zip(self.exclude, exclude, strict=True):
-            if not any(one.range.covers(excluded) for one in ranges):
+            if not any(cidr.range.covers(excluded) for cidr in ranges):
                 raise RequestError(f"--exclude {text} {outside}. A member of a ring can restart without any --iprange")
 
     def _check_endpoints(self) -> None:
@@ -436,7 +441,7 @@ class Config:
     @property
     def ranges(self) -> tuple[Cidr, ...]:
         """The ranges of --iprange, sorted."""
-        return tuple(sorted({parse_range(text) for text in self.iprange}, key=lambda one: one.start))
+        return tuple(sorted({parse_range(text) for text in self.iprange}, key=lambda cidr: cidr.start))
 
     @property
     def default_subnet(self) -> Cidr | None:

@@ -54,8 +54,9 @@ class Hooks(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True)
     down: str = ""
 
     def __post_init__(self) -> None:
-        for name in filter(None, (self.going_up, self.up, self.going_down, self.down)):
-            _check_command(name)
+        for name in (self.going_up, self.up, self.going_down, self.down):
+            if name:
+                _check_command(name)
 
 
 def _check_command(name: str) -> None:

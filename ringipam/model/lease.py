@@ -37,13 +37,24 @@ TUNNEL = f"{GATEWAY}tunnel"
 """The id and the `via` of a host's addresses in the tunnels. Since release 0.3, no user can have an id like that."""
 SPARE = "spare:"
 """Ids of the spare addresses of a host start with it (features/spares/rules.py)."""
-RESERVED, STANDBY, ACTIVE, UNMANAGED, UNALLOCATED = "reserved", "standby", "active", "unmanaged", "unallocated"
-"""The states of spare addresses."""
+
+# The states of spare addresses.
+RESERVED = "reserved"
+STANDBY = "standby"
+ACTIVE = "active"
+UNMANAGED = "unmanaged"
+UNALLOCATED = "unallocated"
 
 # The keys under which the wire, the database and JSON have the fields of the same name. See `Lease`.
-VIA, ROLE, TICKET, NAMED = "ringipam.via", "ringipam.role", "ringipam.ticket", "ringipam.named"
-ALSO_ON, BROUGHT_GATEWAY, RENAMED = "ringipam.also-on", "ringipam.brought", "ringipam.renamed"
-KEPT_BY, RETURNED_BY = "ringipam.kept-by", "ringipam.returned-by"
+VIA = "ringipam.via"
+ROLE = "ringipam.role"
+TICKET = "ringipam.ticket"
+NAMED = "ringipam.named"
+ALSO_ON = "ringipam.also-on"
+BROUGHT_GATEWAY = "ringipam.brought"
+RENAMED = "ringipam.renamed"
+KEPT_BY = "ringipam.kept-by"
+RETURNED_BY = "ringipam.returned-by"
 OVERTAKEN = "ringipam.overtaken"
 """Marks a lease that was restored after its id had got another one."""
 REPEATS = "ringipam.repeats"
@@ -51,9 +62,18 @@ OUTRUN = "outrun"
 """Stands for the boot in the `TICKET` of a claim whose address was taken while its host was off."""
 SHARED_GATEWAY = "shared-gateway"
 """The `ROLE` of a gateway that a user or the address plan has named. Other hosts may use it."""
-STATE, SINCE, MARKED, FOREIGN = "state", "state since", "used", "used by MAC"
-MAC_LABEL, WITHHELD, FIRST_MAC, USED_BY, LAST_USE = "mac", "mac withheld", "first mac", "used by ", "last use"
-ENDING, MODE, PASSED = "ending", "mode", "passed"
+STATE = "state"
+SINCE = "state since"
+MARKED = "used"
+FOREIGN = "used by MAC"
+MAC_LABEL = "mac"
+WITHHELD = "mac withheld"
+FIRST_MAC = "first mac"
+USED_BY = "used by "
+LAST_USE = "last use"
+ENDING = "ending"
+MODE = "mode"
+PASSED = "passed"
 SERVED_BY = "ringipam.served-by"
 USED_BY_MAX = 16
 """How many machines can use one address. Each takes a label."""
@@ -68,8 +88,10 @@ BLOCK: Final = "block"
 """The class of a lease that holds its whole subnet."""
 SPARE_CLASS = "spare"
 """The class of a single spare address. `SPARE` is the beginning of its id."""
-USER, MACHINE, GROUP = "user", "machine", "group"
-"""The ids of these leases begin with the class and a colon (`lasting_class`)."""
+# The ids of the leases of these three classes begin with the class and a colon (`lasting_class`).
+USER = "user"
+MACHINE = "machine"
+GROUP = "group"
 STATIC: Final = "static"
 """The class of an address that was claimed."""
 DEVICE = USER
@@ -384,7 +406,8 @@ def machine_id(name: str, mac: str | None = None) -> str:
 
 def check_description(text: str) -> str:
     """Return a note for people as one line, or raise RequestError."""
-    line = " ".join(filter(None, map(str.strip, typed(text).replace("\t", " ").splitlines())))
+    parts = [part.strip() for part in typed(text).replace("\t", " ").splitlines()]
+    line = " ".join(part for part in parts if part)
     if len(line) > DESCRIPTION_LENGTH_MAX or not line.isprintable():
         raise RequestError(f"a description has at most {DESCRIPTION_LENGTH_MAX} printable characters: {line[:40]!r}")
     if len(line.encode("utf-16-le")) > 2 * DESCRIPTION_LENGTH_MAX:  # it would not fit into a shared document

@@ -262,7 +262,8 @@ TABLES: dict[str, Table] = {}
 
 def table_prefixes() -> tuple[str, ...]:
     """The names of the documents of all `TABLES` start with one of these."""
-    return *(f"{kind}/" for kind in TABLES), *(f"{WHOLE}{kind}/" for kind, one in TABLES.items() if one.shortening)
+    shortened = [kind for kind, table in TABLES.items() if table.shortening]
+    return *(f"{kind}/" for kind in TABLES), *(f"{WHOLE}{kind}/" for kind in shortened)
 
 
 def entry_name(document: str) -> str:
@@ -275,7 +276,8 @@ def whole_document(contents: Mapping[str, str], name: str) -> str:
     table = TABLES.get(name.partition("/")[0])
     if table and table.shortening and WHOLE + name in contents:
         with suppress(DecodeError):
-            short, whole = (json.decode(contents[one], type=table.form) for one in (name, WHOLE + name))
+            short = json.decode(contents[name], type=table.form)
+            whole = json.decode(contents[WHOLE + name], type=table.form)
             return _entry_document(table.shortening.restore(short, whole, contents))
     return contents[name]
 
@@ -317,8 +319,8 @@ def read_plan(data: object) -> Plan:
     plan = Plan(pools, _read_each("group", tables.group, GROUPS_MAX, Group, _new_group))
     if sum("dhcp" in pool.announce for pool in plan.pool.values()) > DHCP_POOLS_MAX:
         raise RequestError(f"the address plan has more than {DHCP_POOLS_MAX} pools for DHCP")
-    for one, other in overlaps(plan.pool):
-        raise RequestError(f"the pools {one} and {other} overlap")
+    for first, second in overlaps(plan.pool):
+        raise RequestError(f"the pools {first} and {second} overlap")
     owners: dict[int, str] = {}
     for name, group in plan.group.items():
         for address, _, _ in group.placed:
@@ -375,7 +377,7 @@ def _check_group(group: Group) -> None:
             raise RequestError(f"no host can have {text}")
     if not TAKEOVER_S_MIN <= group.takeover_s <= TAKEOVER_S:
         raise RequestError(f"takeover_s is {TAKEOVER_S_MIN:g} to {TAKEOVER_S:g}")
-    if any(family_of(one.start) == 6 for one in group.listed) or sum(map(len, group.listed)) > NOTIFIED_MAX:
+    if any(family_of(span.start) == 6 for span in group.listed) or sum(map(len, group.listed)) > NOTIFIED_MAX:
         raise RequestError(f"notify can have up to {NOTIFIED_MAX} addresses, and only of IPv4")
     _check_entry(group)
 
@@ -404,7 +406,7 @@ def _check_pool(pool: Pool) -> None:
         _check_spares(pool)
     if "dhcp" in pool.announce and not (pool.managed and pool.subnet.family == 4):
         raise RequestError('announce = ["dhcp"] needs a managed pool with IPv4')
-    if len(pool.dns) > DNS_MAX or any(family_of(parse_address(one)) != 4 for one in pool.dns):
+    if len(pool.dns) > DNS_MAX or any(family_of(parse_address(server)) != 4 for server in pool.dns):
         raise RequestError(f"dns has up to {DNS_MAX} IPv4 addresses")
     _check_entry(pool)
 
@@ -434,7 +436,8 @@ def _new_pool(pool: Pool) -> Pool:
 
 def _new_group(group: Group) -> Group:
     """Return a group in the form that all releases read, or raise RequestError."""
-    addresses, notify = tuple(map(_word, group.addresses)), tuple(map(_word, group.notify))
+    addresses = tuple(map(_word, group.addresses))
+    notify = tuple(map(_word, group.notify))
     group = replace(_tidy(group), addresses=addresses, notify=notify, prefer=typed(group.prefer))
     _check_group(group)
     return group
@@ -480,11 +483,11 @@ def _check_spares(pool: Pool) -> None:
 def overlaps(pools: Mapping[str, Pool]) -> Iterator[tuple[str, str]]:
     """The pairs of pools that have addresses in common."""
     found = sorted(pools.items(), key=lambda item: (item[1].subnet.start, item[1].subnet.prefix_len))
-    for at, (one, first) in enumerate(found):
-        for other, second in found[at + 1 :]:
+    for at, (first_name, first) in enumerate(found):
+        for second_name, second in found[at + 1 :]:
             if second.subnet.start >= first.subnet.range.end:
                 break
-            yield one, other
+            yield first_name, second_name
 
 
 def check_groups_elsewhere(plan: Plan) -> None:

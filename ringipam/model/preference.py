@@ -9,10 +9,10 @@ from ringipam.model.address import Cidr
 
 def by_preference(ranges: Iterable[Cidr], pools: Container[Cidr]) -> tuple[Cidr, ...]:
     """Return IPv4 ranges first, and in each family the lowest first. A range that is a pool's subnet comes last."""
-    return tuple(sorted(ranges, key=lambda one: (one.family, one in pools, one.start)))
+    return tuple(sorted(ranges, key=lambda cidr: (cidr.family, cidr in pools, cidr.start)))
 
 
 def passed_over(default: Sequence[Cidr]) -> Cidr | None:
     """Return the default subnet that would be the first if no pool covered it; None if that is the first."""
-    lowest = min(default, key=lambda one: one.start, default=None)
+    lowest = min(default, key=lambda cidr: cidr.start, default=None)
     return lowest if lowest in default[1:] else None

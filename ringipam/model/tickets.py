@@ -12,8 +12,10 @@ from typing import NamedTuple
 
 from ringipam.model.address import TICKETS, family_of
 
-ADDRESS_BITS, SECOND_BITS, CHANCE_BITS = 32, 31, 32
-"""The parts of a ticket that follow its prefix."""
+# The parts of a ticket that follow its prefix.
+ADDRESS_BITS = 32
+SECOND_BITS = 31
+CHANCE_BITS = 32
 NUMBER_BITS = 1 + SECOND_BITS + CHANCE_BITS
 CANDIDATE = 1 << SECOND_BITS + CHANCE_BITS
 """The bit of a host that does not know yet whether it may keep the address."""
