@@ -114,7 +114,7 @@ class Driver:
 
     @property
     def ranges(self) -> tuple[Cidr, ...]:
-        return tuple(one for one in self._peer.ranges if one.range not in self.retired)
+        return tuple(cidr for cidr in self._peer.ranges if cidr.range not in self.retired)
 
     @property
     def retired(self) -> tuple[Range, ...]:

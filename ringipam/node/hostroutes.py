@@ -34,6 +34,12 @@ class Overlap(NamedTuple):
     gateway: int | None
 
 
+class _ForeignRoute(NamedTuple):
+    destination: Cidr
+    device: str
+    gateway: int | None
+
+
 def overlaps(config: Config, leases: Iterable[Lease] = ()) -> list[Overlap]:
     """Return the routes that overlap a range and are not excluded.
 
@@ -42,44 +48,53 @@ def overlaps(config: Config, leases: Iterable[Lease] = ()) -> list[Overlap]:
     destination as one of ours are ignored too, and with `--routes export` all through a gateway. So is the
     subnet of one of `leases` on a bridge without a card, as Docker and CNI make it.
     """
-    subnets = cache(lambda: {lease.block for lease in leases})  # seldom needed, and there can be a million
-
-    def is_leased(to: Cidr) -> bool:
-        return any(one != to and one.range.covers(to.range) for one in config.ranges) and to in subnets()
-
     try:
-        with Netlink() as netlink:
-            there = routes(netlink, 0)
-            inner = _inner_bridges(links(netlink))
-            ours = {route.destination for route in there if route.protocol == PROTOCOL}
-            foreign = {
-                (route.destination, if_indextoname(route.device), route.gateway): None
-                for route in there
-                if route.protocol != PROTOCOL
-                and not (route.is_learned and route.destination in ours)
-                and route.device
-                and not (route.device in inner and route.gateway is None and is_leased(route.destination))
-                and SHORTEST[route.destination.family] <= route.destination.prefix_len < route.destination.bits
-                and not (config.routes == "export" and route.gateway is not None)
-            }
+        foreign = _foreign_routes(config, leases)
     except OSError:
         return []
     found = []
-    for one in config.ranges:
+    for cidr in config.ranges:
         for to, device, gateway in foreign:
-            common = one.range.intersect(to.range)
-            if common is None or (gateway is None and to in (one, config.default_subnet)):
+            common = cidr.range.intersect(to.range)
+            if common is None or (gateway is None and to in (cidr, config.default_subnet)):
                 continue
             if any(excluded.covers(common) for excluded in config.excluded):
                 continue
-            text = f"this host has a route to {to} (device {device}), which overlaps {one}"
-            if to.range.covers(one.range):
-                free = free_range(one, [other for other, *_ in foreign])
-                text = f"{text}: if something uses addresses there, choose another --iprange{free}"
-            else:
-                text = f"{text}: if that is not the containers' own network, keep its addresses out with --exclude"
-            found.append(Overlap(text, common, gateway))
+            text = f"this host has a route to {to} (device {device}), which overlaps {cidr}"
+            found.append(Overlap(f"{text}: {_advice(cidr, to, foreign)}", common, gateway))
     return found
+
+
+def _foreign_routes(config: Config, leases: Iterable[Lease]) -> list[_ForeignRoute]:
+    """Return the routes that may lead to addresses of others, each once. Raises OSError."""
+    subnets = cache(lambda: {lease.block for lease in leases})  # seldom needed, and there can be a million
+
+    def is_leased(to: Cidr) -> bool:
+        return any(cidr != to and cidr.range.covers(to.range) for cidr in config.ranges) and to in subnets()
+
+    with Netlink() as netlink:
+        there = routes(netlink, 0)
+        inner = _inner_bridges(links(netlink))
+    ours = {route.destination for route in there if route.protocol == PROTOCOL}
+    foreign = (
+        _ForeignRoute(route.destination, if_indextoname(route.device), route.gateway)
+        for route in there
+        if route.protocol != PROTOCOL
+        and not (route.is_learned and route.destination in ours)
+        and route.device
+        and not (route.device in inner and route.gateway is None and is_leased(route.destination))
+        and SHORTEST[route.destination.family] <= route.destination.prefix_len < route.destination.bits
+        and not (config.routes == "export" and route.gateway is not None)
+    )
+    return list(dict.fromkeys(foreign))
+
+
+def _advice(cidr: Cidr, to: Cidr, foreign: Iterable[_ForeignRoute]) -> str:
+    """Say what to do about a route to `to`, which overlaps the range `cidr`."""
+    if to.range.covers(cidr.range):
+        free = free_range(cidr, [route.destination for route in foreign])
+        return f"if something uses addresses there, choose another --iprange{free}"
+    return "if that is not the containers' own network, keep its addresses out with --exclude"
 
 
 def not_to_owners(found: Iterable[Overlap], ring: RingDict, peers: PeersDict) -> list[Overlap]:
@@ -105,8 +120,8 @@ def _resolved(endpoint: str) -> set[int]:
 
 
 def _inner_bridges(found: Collection[Link]) -> set[int]:
-    with_cards = {one.bridge for one in found if one.kind not in INSIDE}
-    return {one.number for one in found if one.kind == "bridge"} - with_cards
+    with_cards = {link.bridge for link in found if link.kind not in INSIDE}
+    return {link.number for link in found if link.kind == "bridge"} - with_cards
 
 
 def unplanned(found: Mapping[str, Range], pools: Collection[Pool], retired: Collection[Range]) -> list[str]:
@@ -117,9 +132,11 @@ def unplanned(found: Mapping[str, Range], pools: Collection[Pool], retired: Coll
 
 def free_range(like: Cidr, taken: Collection[Cidr]) -> str:
     """Return `, such as RANGE` with a private range of the same size that nothing overlaps, or ""."""
-    for private in PRIVATE if like.family == 4 else ():
+    if like.family != 4:
+        return ""
+    for private in PRIVATE:
         for start in range(private.start, private.range.end, like.size):
             free = Cidr(start, like.prefix_len)
-            if private.range.covers(free.range) and all(free.range.intersect(one.range) is None for one in taken):
+            if private.range.covers(free.range) and all(free.range.intersect(cidr.range) is None for cidr in taken):
                 return f", such as {free}"
     return ""

@@ -35,7 +35,7 @@ def initial_changes(config: Config, stored: Stored, random_bits: Callable[[int],
         )
     known = stored.cidrs
     unknown = [
-        str(one) for one in config.ranges if one not in known and str(one) != stored.meta.get(keys.NOT_ADDED.name)
+        str(cidr) for cidr in config.ranges if cidr not in known and str(cidr) != stored.meta.get(keys.NOT_ADDED.name)
     ]
     if unknown and keys.CLUSTER.is_in(stored.meta):
         raise StoreError(

@@ -187,7 +187,8 @@ class Node(public.Node):
         if not isinstance(backend, Driver) or backend.failure is not None:
             return True
         if (pools := backend.pools) is not self._kinds_of:  # each allocation asks, and there can be hundreds
-            self._kinds_of, self._pool_kinds = pools, {pool.unique_by for pool in pools.values()}
+            self._kinds_of = pools
+            self._pool_kinds = {pool.unique_by for pool in pools.values()}
         return unique_by in self._pool_kinds
 
     @property
@@ -334,9 +335,11 @@ class Node(public.Node):
         `stored` is the state with which the last peer started. It may be outdated, and is used only for the peer id.
         """
         try:
-            durable, readable = await self._disk.last_committed(), True
+            durable = await self._disk.last_committed()
+            readable = True
         except StoreError:
-            durable, readable = Stored({keys.PEER.name: stored.meta[keys.PEER.name]}), False
+            durable = Stored({keys.PEER.name: stored.meta[keys.PEER.name]})
+            readable = False
         return ReadOnlyView(
             self._settings(durable), durable, self._clock.now(), failure, self._features, readable=readable
         )

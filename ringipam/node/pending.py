@@ -53,7 +53,7 @@ class PendingConnections:
         place = source_of(host)
         if self._open[place] >= SOURCE_LINKS_MAX:
             raise PeerError(f"there are {SOURCE_LINKS_MAX} links from {place} already, which is the limit")
-        same = [other for other, (where, _) in self._waiting.items() if where == place]
+        same = [waiting for waiting, (where, _) in self._waiting.items() if where == place]
         if len(same) >= SOURCE_PENDING_MAX:
             self._waiting.pop(same[0])[1].cancel()
         elif len(self._waiting) >= PENDING_MAX:

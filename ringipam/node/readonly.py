@@ -60,6 +60,8 @@ class ReadOnlyView:
         if isinstance(answer, StatusReport):
             if not self._readable:
                 answer.warnings.append("the database cannot be read, so this host's leases and ranges are not shown")
-            answer.state, answer.reason, answer.serving = "refusing", self.failure.message, False
+            answer.state = "refusing"
+            answer.reason = self.failure.message
+            answer.serving = False
             answer.peers = HealthReport(0, 0, 0)  # there are no connections
         return answer

@@ -18,7 +18,8 @@ SIZE_MAX = 256 << 20
 
 def delete_old(newest_first: Iterable[tuple[str, Path]], now: datetime) -> None:
     """Make room for a new file. Each file comes with the day of its lines, such as 2026-03-01. Raises OSError."""
-    oldest, size = f"{now - timedelta(days=KEPT_DAYS):%Y-%m-%d}", FILE_SIZE_MAX  # of the new file
+    oldest = f"{now - timedelta(days=KEPT_DAYS):%Y-%m-%d}"
+    size = FILE_SIZE_MAX  # of the new file
     for day, path in newest_first:
         size += path.stat().st_size
         if day < oldest or size > SIZE_MAX:

@@ -79,9 +79,9 @@ def validities(config: Config) -> Iterator[Validity]:
     """
     for path, option in ((config.ca, "--ca"), (config.cert, "--cert")):
         if path is not None:
-            for one in _certificates(read_text(path, option)):
-                what = f"the certificate {one.subject.rfc4514_string()} in {option} {path}"
-                yield what, one.not_valid_before_utc, one.not_valid_after_utc
+            for certificate in _certificates(read_text(path, option)):
+                what = f"the certificate {certificate.subject.rfc4514_string()} in {option} {path}"
+                yield what, certificate.not_valid_before_utc, certificate.not_valid_after_utc
 
 
 def _certificates(pem: str) -> list[x509.Certificate]:

@@ -171,7 +171,7 @@ class Transport:
     async def _dial(self, address: str) -> None:
         try:
             called = await _called(address)
-            if others := _beside_own(called, {bound_to(one)[1] for one in self._listeners}):
+            if others := _beside_own(called, {bound_to(listener)[1] for listener in self._listeners}):
                 self._deliver(DialFailed(address, "it names this host too", others))
                 return
             with _in_time():
@@ -190,7 +190,8 @@ class Transport:
         except trio.Cancelled:
             stream.socket.close()
             raise
-        others = tuple(format_endpoint(*one) for one in called[stream.socket.family] if one[0] != host)
+        endpoints = called[stream.socket.family]
+        others = tuple(format_endpoint(other_host, port) for other_host, port in endpoints if other_host != host)
         try:
             await self._run_link(Link(next(self._numbers), stream, host, address, self._deliver, others, tls))
         except PeerError as error:
@@ -207,7 +208,7 @@ async def _called(address: str) -> dict[int, list[tuple[str, int]]]:
         found = await trio.socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     called: dict[int, list[tuple[str, int]]] = {}
     for family in socket.AF_INET, socket.AF_INET6:
-        texts = sorted({str(one[4][0]) for one in found if one[0] == family})
+        texts = sorted({str(endpoint[0]) for found_family, *_, endpoint in found if found_family == family})
         hosts = [text for text in texts if not ip_address(text).is_link_local]
         outer = [text for text in hosts if not ip_address(text).is_loopback]
         called[family] = [(text, port) for text in (hosts if outer[1:] else outer)]
@@ -222,7 +223,7 @@ def _beside_own(called: dict[int, list[tuple[str, int]]], own_ports: set[int]) -
     for family, hosts in called.items():
         others = [(host, port) for host, port in hosts if not (port in own_ports and _is_own(family, host, port))]
         if 0 < len(others) < len(hosts):
-            return tuple(format_endpoint(*one) for one in others)
+            return tuple(format_endpoint(*endpoint) for endpoint in others)
     return ()
 
 

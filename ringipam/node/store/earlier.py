@@ -57,7 +57,7 @@ def check_second(config: Config) -> None:
     """
     first, second = config.data_dir / DATABASE, config.data_dir / SECOND / DATABASE
     with suppress(OSError, *ERRORS):  # `migrate` reports it
-        families = {one.family for one in config.ranges} if second.exists() else set()
+        families = {cidr.family for cidr in config.ranges} if second.exists() else set()
         if 6 in families and _is_of_another_node(second):
             raise StoreError(f"{second.parent} belongs to a node for IPv6 alone: go on with a node for each family")
         if families == {4} and first.exists() and _is_earlier(first) and _is_earlier(second):
@@ -137,7 +137,7 @@ def _merged(rings: list[Stored]) -> Stored:
             merged.meta[keys.NOT_ADDED.name] = other.meta["universe"]
     merged.tokens = dict(ring.tokens())
     merged.leases = _with_shared_gateways(merged.leases)
-    awaited = sorted(peer for peer, one in merged.members.items() if peer != me and not one.standing.gone)
+    awaited = sorted(peer for peer, member in merged.members.items() if peer != me and not member.standing.gone)
     if awaited:
         merged.meta[keys.NOT_UPGRADED.name] = " ".join(awaited)
     return merged
@@ -146,8 +146,8 @@ def _merged(rings: list[Stored]) -> Stored:
 def _with_shared_gateways(leases: dict[str, Lease]) -> dict[str, Lease]:
     """Other hosts could use every gateway of Docker outside a block. Its role meant no more than "gateway"."""
     book = LeaseBook(leases.values())
-    shared = (one for one in leases.values() if is_own_gateway(one) and book.block_over(one.at) is None)
-    return leases | {one.lease: one.changed({ROLE: SHARED_GATEWAY}) for one in shared}
+    shared = (lease for lease in leases.values() if is_own_gateway(lease) and book.block_over(lease.at) is None)
+    return leases | {lease.lease: lease.changed({ROLE: SHARED_GATEWAY}) for lease in shared}
 
 
 def _range_of(ring: Stored) -> Cidr:
@@ -155,8 +155,8 @@ def _range_of(ring: Stored) -> Cidr:
 
 
 def _add_range(merged: Stored, ring: Stored) -> None:
-    one = _range_of(ring)
-    merged.ranges[one.start] = one.prefix_len
+    cidr = _range_of(ring)
+    merged.ranges[cidr.start] = cidr.prefix_len
 
 
 def _segments(ring: Stored) -> list[Segment]:
@@ -197,8 +197,9 @@ def _merge(merged: Stored, other: Stored) -> None:
         for extent, conflict in other.conflicts.items()
     )
     # Nobody can dial the peers of the other ring, as the hosts listen at one port only now.
-    merged.members.update((peer, Membered("", one.standing)) for peer, one in other.members.items())
-    merged.members[leaver] = Membered("", max(_standing(other, leaver), Standing.LEFT, key=lambda one: one.value))
+    merged.members.update((peer, Membered("", member.standing)) for peer, member in other.members.items())
+    departed = max(_standing(other, leaver), Standing.LEFT, key=lambda standing: standing.value)
+    merged.members[leaver] = Membered("", departed)
     merged.meta["epoch"] = str(max(int(ring.meta.get("epoch", "0")) for ring in (merged, other)))
 
 

@@ -37,7 +37,7 @@ def notes(stored: Stored) -> list[str]:
     """Return findings that are not damage: leases of addresses that other peers own."""
     if not keys.PEER.is_in(stored.meta):
         return []
-    owned, ranges = _owned(stored), Intervals(one.range for one in stored.cidrs)
+    owned, ranges = _owned(stored), Intervals(cidr.range for cidr in stored.cidrs)
     orphans = [
         lease for lease in stored.leases.values() if (not ranges or lease.at in ranges) and lease.at not in owned
     ]
@@ -62,9 +62,9 @@ def _ranges(stored: Stored) -> Iterator[Breach]:
     """Check that the ranges of the ring do not overlap."""
     if keys.CLUSTER.is_in(stored.meta) and not stored.ranges:
         yield Breach("the ranges of the ring are missing")
-    for one, other in pairwise(stored.cidrs):
-        if other.start < one.range.end:
-            yield Breach(f"the ranges {one} and {other} overlap")
+    for lower, higher in pairwise(stored.cidrs):
+        if higher.start < lower.range.end:
+            yield Breach(f"the ranges {lower} and {higher} overlap")
 
 
 def _ring(stored: Stored) -> Iterator[Breach]:
@@ -97,8 +97,9 @@ def _rests(stored: Stored) -> Iterator[Breach]:
         kept = Quarantine()
         for rest in sorted(rests, key=lambda rest: rest.until):  # the longer rest wins
             kept.rest(*rest)
-        for address in leased if not overlapping else ():
-            kept.discard(address, address + 1)
+        if not overlapping:
+            for address in leased:
+                kept.discard(address, address + 1)
         shown = _several(map(address_text, overlapping or leased))
         what = f"rests overlap at {shown}" if overlapping else f"leased addresses rest: {shown}"
         yield Breach(what, (_instead(stored, kept),))

@@ -149,11 +149,12 @@ def _mends(found: Inspection) -> Iterator[Repair]:
             " itself does not need"
         )
         yield Repair(what, partial(_drop_lines, numbers))
-    for table in TABLES if not found.pages else ():
-        # A wrong checksum could also mean that a row is outdated, or that a row is missing.
-        if [fault.miscounted for fault in found.rows if fault.table == table] == [True]:
-            what = f"all rows of {table} are intact, but their count is wrong: correct it"
-            yield Repair(what, partial(schema.recompute_sum, table=table))
+    if not found.pages:
+        for table in TABLES:
+            # A wrong checksum could also mean that a row is outdated, or that a row is missing.
+            if [fault.miscounted for fault in found.rows if fault.table == table] == [True]:
+                what = f"all rows of {table} are intact, but their count is wrong: correct it"
+                yield Repair(what, partial(schema.recompute_sum, table=table))
     for breach in found.breaches:
         if breach.mend:
             yield Repair(f"repair this: {breach.what}", partial(_commit, breach.mend))

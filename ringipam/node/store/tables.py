@@ -317,7 +317,9 @@ TABLES = {
     "ranges": Table("ranges", "first", lambda start, prefix_len: (address_text(start), prefix_len), _read_range),
     "tokens": Table("tokens", "first", lambda start, claim: (address_text(start), *claim), _read_token, _first),
     "leases": Table("leases", "lease", _lease_row, _read_lease),
-    "peers": Table("members", "peer", lambda peer, one: (peer, one.address, one.standing.name.lower()), _read_member),
+    "peers": Table(
+        "members", "peer", lambda peer, member: (peer, member.address, member.standing.name.lower()), _read_member
+    ),
     "paxos": Table("acceptor", "the_only", _acceptor_row, _read_acceptor),
     "answered": Table("answered", "asker"),
     "quarantine": Table(
@@ -348,14 +350,25 @@ TABLES = {
     "register": Table(
         "register",
         "address",
-        lambda at, one: (address_text(at), *one.claim, one.number, json.dumps(one.lease.as_json()), int(one.held)),
+        lambda at, registration: (
+            address_text(at),
+            *registration.claim,
+            registration.number,
+            json.dumps(registration.lease.as_json()),
+            int(registration.held),
+        ),
         _read_registration,
         _first,
     ),
     "rounds": Table(
         "rounds",
         "epoch",
-        lambda epoch, one: (epoch, json.dumps(one.targets), int(one.done), json.dumps([*starmap(_ends, one.taken)])),
+        lambda epoch, round_: (
+            epoch,
+            json.dumps(round_.targets),
+            int(round_.done),
+            json.dumps([*starmap(_ends, round_.taken)]),
+        ),
         lambda epoch, targets, done, taken: (
             epoch,
             Round(_texts(targets), _flag(done), tuple(starmap(_extent, _extents(taken)))),

@@ -124,8 +124,8 @@ def _read(db: sqlite3.Connection, name: str) -> dict[Any, Any]:
 
 @cache
 def _deletion(table: str, count: int, _columns: int) -> str:
-    one = " AND ".join(f"{column} = ?" for column in TABLES[table].key.split(", "))
-    return f"DELETE FROM {table} WHERE {' OR '.join([f'({one})'] * count)}"
+    has_key = " AND ".join(f"{column} = ?" for column in TABLES[table].key.split(", "))
+    return f"DELETE FROM {table} WHERE {' OR '.join([f'({has_key})'] * count)}"
 
 
 @cache
