@@ -122,7 +122,7 @@ class Announcements:
 
     def _schedule(self, places: Iterable[Interface], *after_s: float) -> None:
         """Announce addresses at these times from now."""
-        self._due_s |= {place: [now_s() + one for one in after_s] for place in places}
+        self._due_s |= {place: [now_s() + delay_s for delay_s in after_s] for place in places}
         self._wake.set()
 
     def put(self, place: Interface, until_s: float = inf, listed: Collection[range] = ()) -> None:
@@ -159,12 +159,13 @@ class Announcements:
         self._searches.append(sought)
         self._watch()
         try:
-            left, asked = SEARCHES, set[int]()
+            left = SEARCHES
+            asked: set[int] = set()
             for _ in range(SEARCHES_MAX):
                 before = self._answered
-                silent = [one for one in addresses if not sought[device, one]]
+                silent = [address for address in addresses if not sought[device, address]]
                 first = len(silent) * (SEARCHES - left) // SEARCHES  # a switch drops the end of a burst
-                unasked_first = sorted(silent[first:] + silent[:first], key=lambda one: one in asked)
+                unasked_first = sorted(silent[first:] + silent[:first], key=lambda address: address in asked)
                 asked.update(await self._probe(device, unasked_first, source))
                 await trio.sleep(SEARCH_S)
                 self._listener.catch_up()
@@ -174,7 +175,7 @@ class Announcements:
                     return {at: mac for (_, at), mac in sought.items() if mac or at in asked or not asked}
             raise OSError(errno.ENOBUFS, "too many devices answer at once")
         finally:
-            self._searches = [other for other in self._searches if other is not sought]
+            self._searches = [search for search in self._searches if search is not sought]
             self._has_changed = True
 
     async def _probe(self, device: int, addresses: list[int], source: int) -> list[int]:
@@ -206,7 +207,7 @@ class Announcements:
 
     def _watch(self) -> None:
         self._has_changed = False
-        self._listener.watch([*chain(*self._searches), *self._free, *(one[:2] for one in self._until_s)])
+        self._listener.watch([*chain(*self._searches), *self._free, *(place[:2] for place in self._until_s)])
 
     def warnings(self) -> list[str]:
         """The addresses that are up here and that another machine uses, too."""
@@ -223,7 +224,7 @@ class Announcements:
     def _announce(self, place: Interface) -> None:
         device, address, _ = place
         near = self.near.get(device, {})
-        macs = [mac for other, mac in near.items() if family_of(other) == family_of(address)]
+        macs = [mac for neighbour, mac in near.items() if family_of(neighbour) == family_of(address)]
         with suppress(OSError):  # the interface is down
             listed = self._listed[place] if family_of(address) == 4 else ()
             self._announcer.announce(device, address, macs, chain.from_iterable(listed))

@@ -21,7 +21,8 @@ async def find_offer(host: Host, lease: Lease, is_on_lan: bool) -> HostOffer:
     """A guest on a LAN sends its packets past this host, so neither the tunnels nor a link-local server serve it."""
     mtu = None if is_on_lan or host.tunnel_mtu is None else await host.tunnel_mtu()
     with suppress(OSError):  # an interface has gone, or the host is short of memory
-        mtu = mtu or (_mtu_of_the_lan if is_on_lan else _mtu_of_the_way_out)(host.table.netlink, lease)
+        mtu_of_the_path = _mtu_of_the_lan if is_on_lan else _mtu_of_the_way_out
+        mtu = mtu or mtu_of_the_path(host.table.netlink, lease)
     if host.dns is not None:
         server = ip_address(host.dns.address)
         if server.version == lease.address.version and not (
@@ -32,7 +33,7 @@ async def find_offer(host: Host, lease: Lease, is_on_lan: bool) -> HostOffer:
 
 
 def _mtu_of_the_lan(netlink: Netlink, lease: Lease) -> int | None:
-    beside = (one.network for one in addresses(netlink))
+    beside = (interface.network for interface in addresses(netlink))
     devices = [device for subnet, device in beside if subnet.size > 1 and lease.at in subnet.range]
     return min((mtu_of(netlink, device) for device in devices), default=None)
 
@@ -40,4 +41,7 @@ def _mtu_of_the_lan(netlink: Netlink, lease: Lease) -> int | None:
 def _mtu_of_the_way_out(netlink: Netlink, lease: Lease) -> int | None:
     """That of the default route, preferably of the lease's family."""
     targets = ELSEWHERE[lease.address.version], *ELSEWHERE.values()
-    return next(filter(None, (mtu_towards(netlink, target) for target in targets)), None)
+    for target in targets:
+        if mtu := mtu_towards(netlink, target):
+            return mtu
+    return None

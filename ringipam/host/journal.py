@@ -152,4 +152,6 @@ def is_systemd_journal(stream: TextIO) -> bool:
 
 def _printable(text: str) -> str:
     """Return a message as one line without control characters, which could affect a terminal."""
-    return text if text.isprintable() else "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)
+    if text.isprintable():
+        return text
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)

@@ -24,7 +24,7 @@ def notify(*assignments: str, sockets: Sequence[socket.socket] = ()) -> None:
     address = "\0" + path[1:] if path.startswith("@") else path
     try:  # a manager that does not read must not block the event loop
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as manager:
-            descriptors = b"".join(struct.pack("i", one.fileno()) for one in sockets)
+            descriptors = b"".join(struct.pack("i", passed.fileno()) for passed in sockets)
             rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, descriptors)] if sockets else []
             manager.sendmsg(["\n".join(assignments).encode()], rights, 0, address)
     except OSError as error:

@@ -151,7 +151,7 @@ class Surroundings:
             while True:
                 await trio.lowlevel.wait_readable(added.fileno())
                 found = added.read()
-                new = {one.interface.address for one in found or () if not one.tag} - self._told
+                new = {present.interface.address for present in found or () if not present.tag} - self._told
                 if found is None or any(map(_is_global, new)):
                     self._has_new = True
                     self._asking.cancel()
@@ -223,17 +223,20 @@ class Surroundings:
 
     def _question(self, near: Sequence[tuple[Cidr, Link]], answers: Mapping[int, str]) -> LookAround:
         there = self._table.read()
-        needs, self._has_new = self._needs(there), False
+        needs = self._needs(there)
+        self._has_new = False
         self._told = frozenset(address for address, use in needs.items() if use == OWN)
         bridges: dict[int, list[Cidr]] = {}
         for network, link in near:
             if self._is_inner(link):
                 bridges.setdefault(link.number, []).append(network)
-        own = tuple(one for one, link in near if link.number not in bridges)
+        own = tuple(network for network, link in near if link.number not in bridges)
         bridged = tuple(map(tuple, bridges.values()))
-        spare = frozenset(one.interface.address for one in there if one.tag == SPARE)
+        spare = frozenset(present.interface.address for present in there if present.tag == SPARE)
         on_ports = frozenset(
-            one.interface.address for one in there if one.interface.device in self._ports and not one.tag
+            present.interface.address
+            for present in there
+            if present.interface.device in self._ports and not present.tag
         )
         return LookAround(own, bridged, needs, answers, self._named, self._kept, self._macs, spare, on_ports=on_ports)
 
@@ -242,7 +245,8 @@ class Surroundings:
         if not self._announcements.is_able:
             return []
         if (there := self._table.read()) is not self._links_for:  # a host can have a link for each container
-            self._links, self._links_for = links(self._table.netlink), there
+            self._links = links(self._table.netlink)
+            self._links_for = there
         found = self._links
         self._outward = {link.number: link.bridge for link in found if link.kind not in INSIDE and link.is_running}
         self._macs = frozenset(mac for link in found if link.is_ethernet for mac in link.macs)
@@ -252,14 +256,14 @@ class Surroundings:
         # What is up when the daemon starts is taken to be up since the machine has booted.
         since = now if self._up_s is not None else now - now_s()
         self._up_s = {number: (self._up_s or {}).get(number, since) for number in known}
-        own = (one for one in networks(there) if _has_others(one[0]))
+        own = ((network, device) for network, device in networks(there) if _has_others(network))
         attached = dict.fromkeys((*self._numbered(self._named), *self._on_link, *own))
         cards = {*self._next_hops.values(), *(device for _, device in attached)}
         self._ports = {link.number for link in found if link.kind == "veth"} - cards
         self._only_parents = {
             (network, device)
             for network, device in self._numbered(chain(*self._parents.values()))
-            if not any(device == its and other.range.covers(network.range) for other, its in attached)
+            if not any(device == card and around.range.covers(network.range) for around, card in attached)
         }
         return [(network, known[device]) for network, device in (*attached, *self._only_parents) if device in known]
 
@@ -330,7 +334,7 @@ class Surroundings:
         own = set(_own(self._table.read()))
         random = SystemRandom()
         around = enclosing(network.start, network.bits - AROUND_BITS) if network.size <= CONTROLS else network
-        chosen = {random.randrange(*one.issuable) for one in {network, around} for _ in range(CONTROLS)} - own
+        chosen = {random.randrange(*subnet.issuable) for subnet in {network, around} for _ in range(CONTROLS)} - own
         answers = await self._announcements.find_others(device, chosen)
         return [answers.get(address, "") for address in chosen]
 
@@ -356,7 +360,7 @@ def _hears_ipv6(name: str) -> bool:
 
 def _own(there: Iterable[Present]) -> Iterable[int]:
     """Return the addresses that this host has by itself. Spare ones stay without their lease, virtual ones end."""
-    return (one.interface.address for one in there if one.tag != VIRTUAL)
+    return (present.interface.address for present in there if present.tag != VIRTUAL)
 
 
 def _has_others(network: Cidr) -> bool:
@@ -370,11 +374,13 @@ def _on_link(table: AddressTable) -> list[tuple[Cidr, int]]:
     for network, device in networks(table.read()):
         if network.size == 1 and _is_global(network.start):
             single.setdefault(device, []).append(network.start)
+    if not single:
+        return []
     return [
-        (one.destination, one.device)
-        for one in (routes(table.netlink, 0) if single else ())
-        if one.gateway is None and one.protocol != PROTOCOL and one.destination.prefix_len
-        if any(address in one.destination.range for address in single.get(one.device, ()))
+        (route.destination, route.device)
+        for route in routes(table.netlink, 0)
+        if route.gateway is None and route.protocol != PROTOCOL and route.destination.prefix_len
+        if any(address in route.destination.range for address in single.get(route.device, ()))
     ]
 
 
@@ -388,7 +394,7 @@ def _is_global(address: int) -> bool:
 
 def foreign_next_hops(netlink: Netlink) -> dict[int, int]:
     """Return the gateways in the routes of other programs, with their interfaces."""
-    return {one.gateway: one.device for one in foreign_routes(netlink) if one.gateway is not None}
+    return {route.gateway: route.device for route in foreign_routes(netlink) if route.gateway is not None}
 
 
 def name_servers() -> list[int]:
