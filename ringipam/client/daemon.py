@@ -186,9 +186,10 @@ class DaemonInterface(GuestMethods):
         gone = await super().reconcile(live[:fit], older_than, labels, dry_run or bool(rest))
         if rest:
             gone = not_listed(gone, rest)
-            for lease in () if dry_run else gone:
-                with suppress(NotFoundError):  # its holder has released it already
-                    await self.release(lease.id, lease=lease.lease)
+            if not dry_run:
+                for lease in gone:
+                    with suppress(NotFoundError):  # its holder has released it already
+                        await self.release(lease.id, lease=lease.lease)
         return gone
 
     reconcile.__doc__ = Interface.reconcile.__doc__

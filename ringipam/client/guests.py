@@ -62,13 +62,20 @@ class GuestMethods(Interface):
         admission = wiring.admission_of(leases)
         admitted = await self._admit(admission)
         guest, is_new = await self._blocking(partial(wiring.connect, leases, place, admitted))
+        await self._confirm_link(admission, leases, is_new)
+        return guest
+
+    async def _confirm_link(self, admission: AdmitGuest, leases: Sequence[Lease], is_new: bool) -> None:
+        """Ask again, as a release that ran meanwhile may have missed the link.
+
+        After a refusal, remove the link if it is new, or if a lease is gone.
+        """
         try:
-            await self._admit(admission)  # a release that ran meanwhile may have missed the link
+            await self._admit(admission)
         except RingIpamError as error:
             if is_new or isinstance(error, NotFoundError):
                 await self.disconnect_guest(leases)
             raise
-        return guest
 
     async def _admit(self, admission: AdmitGuest) -> AdmittedReport:
         try:
