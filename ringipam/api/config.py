@@ -46,7 +46,7 @@ class Config(BaseConfig):
 
     def of_family(self, family: int) -> Config:
         """Old: the configuration of a node for the ranges of one family. The IPv6 node has the next port."""
-        ranges = tuple(str(one) for one in self.ranges if one.family == family)
+        ranges = tuple(str(cidr) for cidr in self.ranges if cidr.family == family)
         exclude = tuple(text for text in self.exclude if ip_interface(text).version == family)
         own = replace(self, iprange6=None, subnet6=None, iprange=ranges, exclude=exclude)
         if family == 4:

@@ -65,7 +65,7 @@ def of_family(answer: Json, family: int | None = None) -> Json:
 
 def _universe(answer: Json, family: int | None = None) -> str:
     """The first range of a family; "" if there is none, or the answer does not say."""
-    names = (one if isinstance(one, str) else one["range"] for one in answer.get("ranges", ()))
+    names = (shown if isinstance(shown, str) else shown["range"] for shown in answer.get("ranges", ()))
     return next((name for name in names if family in (None, _family(name))), "")
 
 
@@ -76,19 +76,19 @@ def _part(answer: Json, family: int, universe: str) -> Json:
         case {"conflicts": conflicts}:
             return {"conflicts": _within(conflicts, family)}
         case {"ranges": ranges, "subnet": subnet}:
-            default = " ".join(one for one in subnet.split() if _family(one) == family) or universe
+            default = " ".join(cidr for cidr in subnet.split() if _family(cidr) == family) or universe
             return {**answer, "universe": universe, "subnet": default, **_figures(ranges, family)}
         case _:
             return {"peers": [{**peer, **_figures(peer["ranges"], family)} for peer in answer["peers"]]}
 
 
 def _within(parts: list[Json], family: int) -> list[Json]:
-    return [one for one in parts if _family(one["first"]) == family]
+    return [part for part in parts if _family(part["first"]) == family]
 
 
 def _figures(ranges: list[Json], family: int) -> dict[str, int]:
-    chosen = [one for one in ranges if _family(one["range"]) == family]
-    return {name: sum(one[name] for one in chosen) for name in ("owned", "free")}
+    chosen = [shown for shown in ranges if _family(shown["range"]) == family]
+    return {name: sum(shown[name] for shown in chosen) for name in ("owned", "free")}
 
 
 def _nothing(value: object) -> object:

@@ -75,7 +75,9 @@ class DescribeGuest(Request[GuestReport], frozen=True):
         pools = convert(as_json(await ask(ShowPlan()))["plan"].get("pool", {}), dict[str, Pool])
         pool = next((pool for pool in pools.values() if lease.at in pool.subnet.range), Pool(str(lease.subnet)))
         offer = await find_offer(lease, bool(pool.announce) or not pool.managed)
-        servers = [address_text(parse_address(text)) for text in pool.dns] or list(filter(None, [offer.name_server]))
+        servers = [address_text(parse_address(text)) for text in pool.dns]
+        if not servers and offer.name_server:
+            servers = [offer.name_server]
         gateway = await self._gateway(ask, pool)
         return GuestReport(
             id=lease.id,

@@ -124,7 +124,10 @@ class Interface(AsyncMethods, ABC):
         pools, others = await self._networks(address)
         name = next((name for name, cidr in pools.items() if around([cidr])), "")
         leases = (await self.perform(Leases, cluster=True, pool=name)).leases
-        lengths = next(filter(None, map(around, (pools.values(), *others))), set())
+        lengths: set[int] = set()
+        for cidrs in (pools.values(), *others):
+            if lengths := around(cidrs):
+                break
         lengths |= around(map(str, {lease.subnet for lease in leases}))
         shown = address_text(address)
         if block := next((lease for lease in leases if lease.class_ == BLOCK and address in lease.span), None):
@@ -142,14 +145,15 @@ class Interface(AsyncMethods, ABC):
     async def _networks(self, address: int) -> tuple[dict[str, str], list[list[str]]]:
         """Return the pools by name, and then the default subnets and the ranges. A tenant sees only its pools."""
         try:
-            plan, status = (await self.perform(ShowPlan))["plan"], await self.status()
+            plan = (await self.perform(ShowPlan))["plan"]
+            status = await self.status()
         except ForbiddenError:
             pools = {area["pool"]: area["cidr"] for area in (await self.perform(ShowUsage))["usage"]}
             if any(address in parse_cidr(cidr).range for cidr in pools.values()):
                 return pools, []
             raise ForbiddenError(f"{address_text(address)} lies outside your pools: see `ringipam usage`") from None
         pools = {name: pool["cidr"] for name, pool in plan.get("pool", {}).items()}
-        return pools, [status["subnet"].split(), [one["range"] for one in status["ranges"]]]
+        return pools, [status["subnet"].split(), [shown["range"] for shown in status["ranges"]]]
 
     async def lookup(self, id: str) -> list[Lease]:  # noqa: A002
         """Return the leases of `id` on this host.
@@ -203,7 +207,7 @@ class Interface(AsyncMethods, ABC):
             return lease.host != (await self.status())["peer"]["name"]
         except ForbiddenError:  # a tenant is not told which host it asks
             found = await self.perform(Leases, id=lease.id, cluster=True)
-            return bool(found.unreachable) or any(one.lease == lease.lease for one in found.leases)
+            return bool(found.unreachable) or any(listed.lease == lease.lease for listed in found.leases)
 
     async def reconcile(
         self,

@@ -93,7 +93,7 @@ class AllLeased(Struct, frozen=True, gc=False):
 
     @property
     def leases(self) -> list[Lease]:
-        return [one.lease for one in self.leased]
+        return [leased.lease for leased in self.leased]
 
     @classmethod
     def from_json(cls, data: Json) -> Self:
@@ -129,8 +129,9 @@ class LeaseList(Struct, frozen=True, gc=False):
 
     @classmethod
     def from_json(cls, data: Json) -> Self:
-        copied = tuple(Copied(one["host"], one["age_s"]) for one in data.get("copied", ()))
-        leases, incomplete = tuple(map(Lease.from_json, data["leases"])), tuple(data.get("incomplete", ()))
+        copied = tuple(Copied(copy["host"], copy["age_s"]) for copy in data.get("copied", ()))
+        leases = tuple(map(Lease.from_json, data["leases"]))
+        incomplete = tuple(data.get("incomplete", ()))
         return cls(leases, tuple(data.get("unreachable", ())), copied, incomplete=incomplete)
 
 
@@ -284,7 +285,8 @@ class AllocateAll(Request[AllLeased], frozen=True):
     ) -> Self:
         if not 1 <= len(subnets) <= SUBNETS_MAX:
             raise RequestError(f"subnets is a list of 1 to {SUBNETS_MAX} subnets")
-        return cls(tuple(Allocate(holder, parse_subnet(one), timeout_ms, labels=labels) for one in subnets), timeout_ms)
+        parts = tuple(Allocate(holder, parse_subnet(subnet), timeout_ms, labels=labels) for subnet in subnets)
+        return cls(parts, timeout_ms)
 
 
 # Only once, as the address may have a new holder by then (safety.md S22).
@@ -398,4 +400,6 @@ class ShowOverview(Request[OverviewReport], frozen=True):
 
 def leased_in(answer: object) -> tuple[Leased, ...]:
     """Return the leases that an answer gives to holders."""
-    return answer.leased if isinstance(answer, AllLeased) else (answer,) if isinstance(answer, Leased) else ()
+    if isinstance(answer, AllLeased):
+        return answer.leased
+    return (answer,) if isinstance(answer, Leased) else ()

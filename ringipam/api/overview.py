@@ -26,12 +26,12 @@ def overview(leases: Iterable[Lease], by: str) -> list[dict[str, Any]]:
             groups.setdefault(name, []).append(lease)
     rows = []
     for name, found in groups.items():
-        idle = min((one for one in found if one.class_ in SEEN), key=lambda one: one.last_use, default=None)
+        idle = min((lease for lease in found if lease.class_ in SEEN), key=lambda lease: lease.last_use, default=None)
         rows.append(
             {
                 by: name,
                 "addresses": len(found),
-                "oldest": time_text(min(one.since for one in found)),
+                "oldest": time_text(min(lease.since for lease in found)),
                 "least_used": str(idle.address) if idle else "",
                 "last_use": idle.last_use if idle else "",
             }

@@ -137,7 +137,11 @@ class Operation:
     """A request as users see it. Most is worked out on first use, so that the command line starts quickly."""
 
     def __init__(self, kind: type[Verb], http: str, name: str, permission: Permission, once: bool, daemon: bool):
-        self.kind, self.name, self.permission, self.once, self.daemon = kind, name, permission, once, daemon
+        self.kind = kind
+        self.name = name
+        self.permission = permission
+        self.once = once
+        self.daemon = daemon
         self.method, *self.paths = http.split()
         self.answer: Any = get_args(kind.__orig_bases__[0])[0]  # type: ignore[attr-defined]
         self.has_method = False
@@ -199,14 +203,13 @@ class Operation:
         """Return the struct that decodes the arguments at one of the paths. It refuses the fields of other paths."""
         foreign = {*in_path(" ".join(self.paths))} - {*in_path(path)}
         outers = [outer for outer in self.fields.values() if outer.name not in foreign]
-        fields: list[Any] = [
-            (
-                outer.parameter,
-                Annotated[outer.type, Meta(description=outer.about or None)],
-                *(() if outer.default is REQUIRED else (outer.default,)),
-            )
-            for outer in outers
-        ]
+        fields: list[Any] = []
+        for outer in outers:
+            described: Any = Annotated[outer.type, Meta(description=outer.about or None)]
+            if outer.default is REQUIRED:
+                fields.append((outer.parameter, described))
+            else:
+                fields.append((outer.parameter, described, outer.default))
         names = {outer.parameter: outer.name for outer in outers}
         return defstruct(self.kind.__name__, fields, rename=names, kw_only=True, forbid_unknown_fields=True)
 
@@ -228,7 +231,8 @@ class Operation:
     def docstring(self) -> str:
         """Return the method's docstring: the request's docstring and its parameters."""
         notes = [f":param {outer.parameter}: {outer.about}" for outer in self._in_order() if outer.about]
-        return "\n\n".join(filter(None, [cleandoc(self.kind.__doc__ or ""), "\n".join(notes)]))
+        paragraphs = cleandoc(self.kind.__doc__ or ""), "\n".join(notes)
+        return "\n\n".join(paragraph for paragraph in paragraphs if paragraph)
 
 
 def in_path(path: str) -> list[str]:
@@ -243,7 +247,9 @@ class _Method:
         self._operation, self._owner = operation, owner
 
     def __get__(self, instance: object, owner: type) -> Any:
-        kind, name, shape = self._operation.kind, self._operation.name, self._operation.signature()
+        kind = self._operation.kind
+        name = self._operation.name
+        shape = self._operation.signature()
 
         def blocking(*args: object, **named: object) -> Any:
             given = shape.bind(*args, **named).arguments
@@ -285,8 +291,9 @@ def served(
         kind.operation = Operation(kind, http, name, permission, once, daemon)
         OPERATIONS.append(kind.operation)
         kind.operation.has_method = not daemon if method is None else method
-        for owner in (AsyncMethods, BlockingMethods) if kind.operation.has_method else ():
-            setattr(owner, name, _Method(kind.operation, owner))
+        if kind.operation.has_method:
+            for owner in (AsyncMethods, BlockingMethods):
+                setattr(owner, name, _Method(kind.operation, owner))
         return kind
 
     return register
