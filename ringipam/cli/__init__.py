@@ -18,7 +18,10 @@ from ringipam.terminal import progress
 from ringipam.terminal.arguments import Parser, subcommands
 from ringipam.terminal.output import print_change, print_error, shows_everything, warn
 
-OK, REFUSED, WRONG_USAGE, UNREACHABLE = 0, 1, 2, 3
+OK = 0
+REFUSED = 1
+WRONG_USAGE = 2
+UNREACHABLE = 3
 
 START = "First steps"
 LEASES = "Hand out addresses"

@@ -11,6 +11,7 @@ from contextlib import suppress
 from ringipam.api.leases import Leases
 from ringipam.client.blocking import Client
 from ringipam.errors import RingIpamError
+from ringipam.model.address import Network
 from ringipam.model.lease import BLOCK, EXPOSED, KEPT_BY, STATIC, Lease, is_made_by_hand, is_nameless, with_address
 
 NAMED_MAX = 20
@@ -53,14 +54,15 @@ def advise_claims(daemon: Client, claimed: list[Lease]) -> None:
 
 def _commands(ended: list[Lease]) -> Iterator[str]:
     """Yield shell commands. Blocks wait in the background, and the claims inside a block follow it."""
-    blocks = {
-        one.subnet: [f"ringipam allocate {_holder(one)} --block {one.prefix_len} --subnet {one.subnet} --timeout 3600"]
-        for one in ended
-        if one.class_ == BLOCK
-    }
+    blocks: dict[Network, list[str]] = {}
+    for block in ended:
+        if block.class_ == BLOCK:
+            wanted = f"--block {block.prefix_len} --subnet {block.subnet}"
+            blocks[block.subnet] = [f"ringipam allocate {_holder(block)} {wanted} --timeout 3600"]
+    claims = [lease for lease in ended if lease.class_ != BLOCK]
     outside: list[str] = []
     # A claim by routes takes seconds, and its address has no rest that could end meanwhile.
-    for lease in sorted((one for one in ended if one.class_ != BLOCK), key=lambda one: bool(one.ticket)):
+    for lease in sorted(claims, key=lambda lease: bool(lease.ticket)):
         claim = f"ringipam claim {_holder(lease)} {lease.interface}"
         if around := next((subnet for subnet in blocks if lease.address in subnet), None):
             blocks[around].append(claim)
@@ -80,10 +82,13 @@ def _holder(lease: Lease) -> str:
 def _claims(daemon: Client, hosts: Collection[str]) -> list[Lease] | None:
     """The claims and blocks of all hosts, and what `hosts` have kept from a former ring."""
     found: dict[str, Lease] = {}
-    for where in {"class_": STATIC}, {"class_": BLOCK}, *({"labels": json.dumps({KEPT_BY: one})} for one in hosts):
+    kept = [{"labels": json.dumps({KEPT_BY: host})} for host in hosts]
+    for where in {"class_": STATIC}, {"class_": BLOCK}, *kept:
         if (listed := _listed(daemon, cluster=True, **where)) is None:
             return None
-        found.update((one.lease, one) for one in listed if one.kept_by or (is_made_by_hand(one) and one.id != EXPOSED))
+        for lease in listed:
+            if lease.kept_by or (is_made_by_hand(lease) and lease.id != EXPOSED):
+                found[lease.lease] = lease
     return list(found.values())
 
 

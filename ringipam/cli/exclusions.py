@@ -39,7 +39,7 @@ def warnings_of_holders(changes: list[ChangeDict], daemon: Client) -> Iterator[s
             f"these holders keep addresses that this plan excludes: {named}{more}. If another device uses one, stop"
             " the holder, then release its lease" + (SPARES_GO if any(lease.state for lease in found) else "")
         )
-    if unsure := sorted({*listed.unreachable, *listed.incomplete, *(one.host for one in listed.copied)}):
+    if unsure := sorted({*listed.unreachable, *listed.incomplete, *(copy.host for copy in listed.copied)}):
         yield (
             f"{', '.join(unsure)} may have issued addresses that this plan excludes: see `ringipam list --cluster`"
             " when all hosts are back"

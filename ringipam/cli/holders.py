@@ -100,4 +100,7 @@ def _holder(lease: Lease, here: str, silent: Collection[str]) -> str:
 
 
 def _release(holder: str, *address: str) -> str:
-    return f"`{shlex.join(['ringipam', 'release', *(['--'] if holder.startswith('-') else []), holder, *address])}`"
+    command = ["ringipam", "release"]
+    if holder.startswith("-"):
+        command.append("--")
+    return f"`{shlex.join([*command, holder, *address])}`"

@@ -105,15 +105,18 @@ def _install(options: Namespace) -> None:
     copied = {"plugins": [str(file.path) for file in planned.plugins]} if options.plugins_from else {}
     wrote = "would write" if options.dry_run else "wrote"
     touched = [file for file in (*planned.plugins, *files.values()) if file]
+    lines = [f"{file.path} is up to date" if file.done == "same" else f"{wrote} {file.path}" for file in touched]
+    if network and network.mtu != MTU:
+        lines.append(f"containers get an MTU of {network.mtu}")
     print_change(
         options,
         {"dry_run": options.dry_run, **shown, **copied, **settings, "warnings": found},
         not options.dry_run and any(file.done != "same" for file in touched),
-        *(f"{file.path} is up to date" if file.done == "same" else f"{wrote} {file.path}" for file in touched),
-        *([f"containers get an MTU of {network.mtu}"] if network and network.mtu != MTU else []),
+        *lines,
     )
-    for text in () if options.json else found:
-        warn(f"warning: {text}")
+    if not options.json:
+        for text in found:
+            warn(f"warning: {text}")
 
 
 def _uninstall(options: Namespace) -> None:

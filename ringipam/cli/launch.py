@@ -196,5 +196,5 @@ def likely_slips(config: Config, words: Sequence[str]) -> Iterator[str]:
         yield f"{words[-1]} is excluded, and is no PEER: name other hosts before --exclude, or each forms its own ring"
     if not config.dns and any(word.startswith("--dns-") for word in words):
         yield "--dns-domain, --dns-listen and --dns-upstream do nothing without --dns"
-    for name in sorted(config.commands.keys() & {one.name for one in fields(config)}):
+    for name in sorted(config.commands.keys() & {field.name for field in fields(config)}):
         yield f"{name} stands below [commands], so it is a command and no setting: move it above that line"

@@ -11,6 +11,7 @@ from argparse import Namespace
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 from ringipam.api.overview import GROUPED
 from ringipam.cli.holders import address_as_id, as_address, name_as_id, short_id, who_has
@@ -69,6 +70,9 @@ from ringipam.terminal.output import (
     warn,
     write_xlsx,
 )
+
+if TYPE_CHECKING:
+    from ringipam.api.leases import LeaseList
 
 CLASSES = (CONTAINER, STATIC, BLOCK, USER, MACHINE, GROUP, SPARE_CLASS)
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
@@ -237,8 +241,9 @@ def _lookup(options: Namespace) -> int:
     if not leases and options.id is not None:
         leases = lease_of_name(options, holder)
     print_answer(options, _as_json(leases), *(lease.interface for lease in leases))
-    for lease in (one for one in leases if one.is_outrun or one.also_on):
-        warn(f"another host may use {lease.address} too: see `ringipam status`")
+    for lease in leases:
+        if lease.is_outrun or lease.also_on:
+            warn(f"another host may use {lease.address} too: see `ringipam status`")
     if leases:
         return 0
     if address := as_address(holder):
@@ -294,15 +299,17 @@ def _not_released(options: Namespace, holder: str, refusal: NotFoundError) -> No
         is_address = options.address in (None, str(lease.address)) or not options.if_needed
         return is_address and options.lease in (None, lease.lease)
 
-    for lease in with_helpers(client(options).leases()) if options.lease else ():
-        if lease.lease == options.lease:
-            text = f"the lease {lease.lease} is {lease.interface} of {lease.id}: check the id and address"
-            return NotFoundError(text)
+    if options.lease:
+        for lease in with_helpers(client(options).leases()):
+            if lease.lease == options.lease:
+                text = f"the lease {lease.lease} is {lease.interface} of {lease.id}: check the id and address"
+                return NotFoundError(text)
     hint = address_as_id(options, holder) or _elsewhere(options, holder, is_meant) or short_id(options, holder)
     if hint := hint or (name_as_id(options, holder) if options.address is None else ""):
         return NotFoundError(hint)
     holds = who_has(options, options.address) if options.address and not options.if_needed else ""
-    return NotFoundError(": ".join(filter(None, (refusal.message, holds))), **refusal.details)
+    message = ": ".join(part for part in (refusal.message, holds) if part)
+    return NotFoundError(message, **refusal.details)
 
 
 def _warn_of_devices(options: Namespace, released: Lease) -> None:
@@ -363,16 +370,23 @@ def _overview(options: Namespace) -> None:
 
 
 def _list(options: Namespace) -> None:
-    from ringipam.api.leases import Leases
-
     if options.mac:
-        options.cluster, options.label = True, [*options.label, (MAC_LABEL, check_mac(options.mac))]
+        options.cluster = True
+        options.label = [*options.label, (MAC_LABEL, check_mac(options.mac))]
     if options.xlsx and (options.csv or options.json):
         options.wrong_usage("--xlsx cannot be combined with --csv or --json")
     if options.by:
         _overview(options)
         return
-    found = client(options).perform(
+    found = _find_leases(options)
+    _print_leases(options, found)
+    _warn_of_gaps(found)
+
+
+def _find_leases(options: Namespace) -> LeaseList:
+    from ringipam.api.leases import Leases
+
+    found: LeaseList = client(options).perform(
         Leases,
         cluster=options.cluster,
         match=options.id,
@@ -382,6 +396,10 @@ def _list(options: Namespace) -> None:
         pool=options.pool,
         older_than_s=options.older_than,
     )
+    return found
+
+
+def _print_leases(options: Namespace, found: LeaseList) -> None:
     leases = sorted(found.leases, key=SORTED_BY[options.sort])
     names = _names_of(options, leases) if leases and not (options.csv or options.xlsx) else {}
     if options.json:
@@ -392,25 +410,32 @@ def _list(options: Namespace) -> None:
     elif options.csv:
         print_csv([lease.as_json() for lease in leases])
     elif leases:
-        print_table(
-            ("ADDRESS", "ID", "HOST", "SINCE", "CLASS", "SUBNET", "POD", "NAMES", "LABELS", "DESCRIPTION"),
-            [
-                (
-                    lease.interface,
-                    _shown_id(lease.id),
-                    lease.host,
-                    f"{lease.since:%Y-%m-%d %H:%M:%SZ}",
-                    lease.class_,
-                    lease.subnet,
-                    pod_of(lease),
-                    " ".join(names.get(str(lease.address), ())),
-                    labels_text(lease.user_labels),
-                    lease.description,
-                )
-                for lease in leases
-            ],
-            optional=4,
-        )
+        _print_lease_table(leases, names)
+
+
+def _print_lease_table(leases: Sequence[Lease], names: dict[str, list[str]]) -> None:
+    print_table(
+        ("ADDRESS", "ID", "HOST", "SINCE", "CLASS", "SUBNET", "POD", "NAMES", "LABELS", "DESCRIPTION"),
+        [
+            (
+                lease.interface,
+                _shown_id(lease.id),
+                lease.host,
+                f"{lease.since:%Y-%m-%d %H:%M:%SZ}",
+                lease.class_,
+                lease.subnet,
+                pod_of(lease),
+                " ".join(names.get(str(lease.address), ())),
+                labels_text(lease.user_labels),
+                lease.description,
+            )
+            for lease in leases
+        ],
+        optional=4,
+    )
+
+
+def _warn_of_gaps(found: LeaseList) -> None:
     for host, age_s in found.copied:
         warn(f"{host} cannot be reached: its leases as of {age_text(age_s)} ago")
     for host in found.incomplete:
@@ -435,7 +460,11 @@ def _shown_id(holder: str) -> str:
     return holder[:SHORT_ID_LENGTH] if sys.stdout.isatty() and CONTAINER_ID.fullmatch(holder) else holder
 
 
-def _elsewhere(options: Namespace, holder: str, is_meant: Callable[[Lease], bool] = bool) -> str:
+def _any_lease(_lease: Lease) -> bool:
+    return True
+
+
+def _elsewhere(options: Namespace, holder: str, is_meant: Callable[[Lease], bool] = _any_lease) -> str:
     """Where else a holder has addresses, for the error of a command on the wrong host; "" if nowhere."""
     from ringipam.api.leases import Leases
 

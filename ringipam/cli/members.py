@@ -96,7 +96,7 @@ def _connect(options: Namespace) -> None:
 def _forget(options: Namespace) -> None:
     def known() -> object:
         found = daemon.peers()
-        return found.get("forgotten"), [one["uid"] for one in found["peers"] if one["state"] in GONE]
+        return found.get("forgotten"), [peer["uid"] for peer in found["peers"] if peer["state"] in GONE]
 
     daemon = client(options)
     has_changed = watching(options, known)
@@ -233,8 +233,11 @@ def _rejoin(options: Namespace) -> None:
         return
     confirm(options, f"give up {plan['from']} for good")
     done = daemon.rejoin(drop_leases=options.drop_leases)
-    steps = [f"check that {done['once']}", f"then free the old ranges, on this host: {done['next']}"]
-    print_change(options, done, True, f"this host is now {done['to']}", *(steps if done["next"] else ()))
+    lines = [f"this host is now {done['to']}"]
+    if done["next"]:
+        lines.append(f"check that {done['once']}")
+        lines.append(f"then free the old ranges, on this host: {done['next']}")
+    print_change(options, done, True, *lines)
 
 
 def _show_rejoin_plan(plan: RejoinDict) -> None:
@@ -253,8 +256,9 @@ def _add_range(options: Namespace) -> None:
     ranges = [parse_cidr(shown["range"]) for shown in known]
     pools = {parse_cidr(pool["cidr"]) for pool in daemon.plan()["plan"].get("pool", {}).values()}
     new = parse_range(options.range)
-    clashes = any(one.range.intersect(new.range) for one in ranges)
-    if note := "" if clashes else _new_default(new, open_ranges(known), pools):
+    clashes = any(cidr.range.intersect(new.range) for cidr in ranges)
+    note = "" if clashes else _new_default(new, open_ranges(known), pools)
+    if note:
         warn(f"note: {note}")
     question = f"let all hosts issue addresses of {options.range} from now on, which cannot be undone"
     require_yes(options, question)

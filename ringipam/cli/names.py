@@ -17,10 +17,10 @@ from ringipam.terminal.arguments import client
 def names_in_dns(options: Namespace, address: str | None = None, *, own: bool = False) -> dict[str, list[str]]:
     """Empty if the daemon serves no DNS."""
     found: dict[str, list[str]] = {}
+    if "dns" not in FEATURES:
+        return found
     with suppress(RingIpamError):  # an earlier release does not know the request
-        for record in (
-            client(options).dns_names(address=address, own=own).get("records", ()) if "dns" in FEATURES else ()
-        ):
+        for record in client(options).dns_names(address=address, own=own).get("records", ()):
             if record["name"] not in found.setdefault(record["address"], []):
                 found[record["address"]].append(record["name"])
     return found
@@ -30,7 +30,8 @@ def leased_names(options: Namespace, *, own: bool) -> dict[str, str]:
     """The names that are leased from a pattern, by address."""
     with suppress(RingIpamError):  # an earlier release does not know the request
         if "names" in FEATURES:
-            return {one["lease"]["address"]: one["name"] for one in client(options).leased_names(own=own)["names"]}
+            names = client(options).leased_names(own=own)["names"]
+            return {named["lease"]["address"]: named["name"] for named in names}
     return {}
 
 
@@ -38,17 +39,19 @@ def lease_of_name(options: Namespace, name: str) -> list[Lease]:
     """The lease that has a name from a pattern, on any host. There are several if its address is in doubt."""
     with suppress(RequestError, ForbiddenError):  # an earlier release does not know the request; a tenant may not ask
         found = client(options).leased_names(name=name)["names"] if "names" in FEATURES else []
-        return with_helpers(Lease.from_json(one["lease"]) for one in found)
+        return with_helpers(Lease.from_json(named["lease"]) for named in found)
     return []
 
 
 def patterns_of_pools(options: Namespace) -> dict[str, list[str]]:
     """The patterns from which names are leased, by pool."""
     found: dict[str, list[str]] = {}
+    if "names" not in FEATURES:
+        return found
     with suppress(RingIpamError):  # an earlier release does not know the request
-        for one in client(options).leased_names(own=True)["sets"] if "names" in FEATURES else ():
-            if one["pool"] is not None:
-                found.setdefault(one["pool"], []).append(one["pattern"])
+        for name_set in client(options).leased_names(own=True)["sets"]:
+            if name_set["pool"] is not None:
+                found.setdefault(name_set["pool"], []).append(name_set["pattern"])
     return found
 
 
@@ -62,8 +65,10 @@ def tenants_of_pools(options: Namespace) -> dict[str, str]:
 
 def group_with(options: Namespace, address: str) -> dict[str, Any]:
     """The group of a virtual address, as in `ringipam groups --json`. Empty for any other address."""
+    if "virtual" not in FEATURES:
+        return {}
     with suppress(RingIpamError):  # an earlier release does not know the request
-        for group in client(options).groups()["groups"] if "virtual" in FEATURES else ():
+        for group in client(options).groups()["groups"]:
             if parse_listed(address) in (parse_listed(text.partition("@")[0]) for text in group["addresses"]):
                 return dict(group)
     return {}

@@ -61,6 +61,11 @@ def add_commands(commands: Commands) -> None:
     add_command(commands, "usage", "show how full the ranges and pools are", _usage, *DAEMON)
 
 
+def _print_warnings(warnings: list[str]) -> None:
+    for warning in warnings:
+        warn(f"warning: {warning}")
+
+
 def _apply(options: Namespace) -> None:
     from ringipam.cli.exclusions import warnings_of_holders  # here, so that other commands start sooner
     from ringipam.cli.surprises import surprises
@@ -84,8 +89,9 @@ def _apply(options: Namespace) -> None:
     groups = daemon.groups()["groups"] if changes and hasattr(daemon, "groups") else []  # a feature adds that method
     warnings = list(surprises(current["plan"], changes, leases))
     losses = [*_losses(changes, groups), *_used_pools(changes, leases), *_kept(changes)]
-    for warning in (*warnings, *(losses if options.dry_run else ())):
-        warn(f"warning: {warning}")
+    _print_warnings(warnings)
+    if options.dry_run:
+        _print_warnings(losses)
     if changes and not options.dry_run:
         _confirm(options, losses)
         planned = daemon.apply(plan, based_on=seen)
@@ -93,8 +99,7 @@ def _apply(options: Namespace) -> None:
         daemon.apply(plan)  # without `based_on`, the whole file wins against the plan of a silent host (S40)
         warn(f"the whole plan was written again: it replaces earlier changes on {', '.join(planned['unheard'])}")
     of_holders = list(warnings_of_holders(planned["changes"], daemon))
-    for warning in of_holders:
-        warn(f"warning: {warning}")
+    _print_warnings(of_holders)
     if options.json:
         shown = {**planned, "warnings": [*warnings, *losses, *of_holders]}
         print_change(options, shown, bool(planned["changes"]) and not options.dry_run)
@@ -142,17 +147,17 @@ def _used_pools(changes: list[ChangeDict], leases: Callable[[], list[Lease]]) ->
     pools = (change["after"] or {} for change in changes if change["name"].startswith("pool/"))
     served = [parse_cidr(pool["cidr"]).range for pool in pools if "dhcp" in pool.get("announce", ())]
     for change in changes:
-        (kind, _, name), before, after = change["name"].partition("/"), change["before"], change["after"]
+        (kind, _, name) = change["name"].partition("/")
+        before = change["before"]
+        after = change["after"]
         if kind != "pool" or before is None:
             continue
         had_dhcp = "dhcp" in before.get("announce", ())
         goes_on = after is not None and (not had_dhcp or "dhcp" in after.get("announce", ()))
-        old, new = (
-            parse_cidr(before["cidr"]).range,
-            parse_cidr(after["cidr"]).range if after and goes_on else Range(0, 0),
-        )
+        old = parse_cidr(before["cidr"]).range
+        new = parse_cidr(after["cidr"]).range if after and goes_on else Range(0, 0)
         if not new.covers(old) and (count := sum(lease.at in old and lease.at not in new for lease in leases())):
-            ends = had_dhcp and not any(one.covers(old) for one in served)
+            ends = had_dhcp and not any(span.covers(old) for span in served)
             loss = "DHCP ends for them" if ends else "they stay, but requests that name the pool do not get them"
             yield f"the pool {name} loses {count_text(count, 'lease')}: {loss}"
 
@@ -192,7 +197,9 @@ def _differences(changes: list[ChangeDict]) -> list[str]:
     """One line for each document that is added, removed or changed."""
     lines = []
     for change in changes:
-        name, before, after = change["name"].replace("/", " "), change["before"], change["after"]
+        name = change["name"].replace("/", " ")
+        before = change["before"]
+        after = change["after"]
         if before is None:
             lines.append(f"+ {name}: {_values(after or {})}")
         elif after is None:

@@ -37,12 +37,12 @@ class Members(NamedTuple):
     """All members, with this host."""
 
     def silent_for(self, seconds: float) -> list[Silent]:
-        return [one for one in self.silent if one.silent_s >= seconds]
+        return [member for member in self.silent if member.silent_s >= seconds]
 
     @property
     def doubt(self) -> str:
         """Why this host may be cut off, or "". A peer whose host is back proves nothing about the network."""
-        gone = sum(not one.is_back for one in self.silent)
+        gone = sum(not member.is_back for member in self.silent)
         is_half = gone > 0 and 2 * gone >= self.total - (len(self.silent) - gone)
         silent = count_text(len(self.silent), f"of {self.total} members is", f"of {self.total} members are")
         return f"{silent} silent, so {CUT_OFF}" if is_half else ""
@@ -52,12 +52,12 @@ def _members(daemon: Client) -> Members:
     status = daemon.status()
     if status["state"] in ("left", "fenced"):
         return Members([], 1)  # the command's own answer says more
-    others = [one for one in daemon.peers()["peers"] if one["state"] not in GONE]
-    running = {status["peer"]["name"], *(one["name"] for one in others if one["last_seen_s"] == 0)}
+    others = [peer for peer in daemon.peers()["peers"] if peer["state"] not in GONE]
+    running = {status["peer"]["name"], *(peer["name"] for peer in others if peer["last_seen_s"] == 0)}
     silent = [
-        Silent(f"{one['name']}.{one['uid']}", one["last_seen_s"], one["name"] in running)
-        for one in others
-        if one["last_seen_s"] is not None and one["last_seen_s"] > 0
+        Silent(f"{peer['name']}.{peer['uid']}", peer["last_seen_s"], peer["name"] in running)
+        for peer in others
+        if peer["last_seen_s"] is not None and peer["last_seen_s"] > 0
     ]
     return Members(silent, len(others) + 1)
 
@@ -67,19 +67,19 @@ def _removal(peers: Sequence[str]) -> str:
 
 
 def _caution(silent: Sequence[Silent]) -> str:
-    back = [one.name for one in silent if one.is_back]
+    back = [member.name for member in silent if member.is_back]
     return f"{names_text(back)} came back as a new peer: first do what `ringipam status` says" if back else ""
 
 
 def refuse_if_silent(daemon: Client, targets: Collection[str] = ()) -> None:
     """Raise the error that a change of the ring would get after its time-out. `targets` need not answer."""
     members = _members(daemon)
-    if not (needed := [one for one in members.silent_for(SILENT_S) if one.peer not in targets]):
+    if not (needed := [member for member in members.silent_for(SILENT_S) if member.peer not in targets]):
         return
-    names = names_text([one.name for one in needed])
-    since = age_text(min(one.silent_s for one in needed))
+    names = names_text([member.name for member in needed])
+    since = age_text(min(member.silent_s for member in needed))
     cautions = "".join(f"; {text}" for text in (members.doubt, _caution(needed)) if text)
-    step = f"run `{_removal([*targets, *(one.peer for one in needed)])}`"
+    step = f"run `{_removal([*targets, *(member.peer for member in needed)])}`"
     if members.doubt:  # a command to copy would invite the removal of a healthy majority
         step = "name all silent hosts in one `remove-peer`"
     raise RequestTimeoutError(
@@ -99,15 +99,18 @@ def dead_peers(daemon: Client) -> tuple[list[str], str, list[str]]:
     Raises RequestError if this host may be the one that is cut off.
     """
     members = _members(daemon)
-    dead, notes = members.silent_for(DEAD_S), []
-    if recent := [one for one in members.silent if one not in dead]:
-        wait = age_text(DEAD_S - min(one.silent_s for one in recent))
-        names = names_text([one.name for one in recent])
+    dead = members.silent_for(DEAD_S)
+    notes = []
+    if recent := [member for member in members.silent if member not in dead]:
+        wait = age_text(DEAD_S - min(member.silent_s for member in recent))
+        names = names_text([member.name for member in recent])
         notes.append(f"silent for less than {age_text(DEAD_S)}: {names}. Ask again in {wait}")
     if not dead:
         return [], "", notes or ["no member is silent"]
     if members.doubt:
         raise RequestError(members.doubt)
-    peers = [one.peer for one in dead]
+    peers = [member.peer for member in dead]
     check = "nothing was removed: make sure that these machines are off for good, then run"
-    return peers, _removal(peers), list(filter(None, (*notes, _caution(dead), check)))
+    if caution := _caution(dead):
+        notes.append(caution)
+    return peers, _removal(peers), [*notes, check]

@@ -60,6 +60,10 @@ def _is_of(lease: Lease, tenant: str) -> bool:
 
 def _moved_text(pool: str, count: int, former: str, tenant: str) -> str:
     source, target = (f"the tenant {name}" if name else "no tenant" for name in (former, tenant))
-    effects = [f"{former} can no longer see or release"] * bool(former) + [f"{tenant} can see"] * bool(tenant)
+    effects = []
+    if former:
+        effects.append(f"{former} can no longer see or release")
+    if tenant:
+        effects.append(f"{tenant} can see")
     leases = count_text(count, "lease")
     return f"the pool {pool} moves from {source} to {target} with {leases}, which {', and which '.join(effects)}"

@@ -109,23 +109,30 @@ def _resolve(options: Namespace) -> None:
 def _within(conflicts: Mapping[str, Any], span: Range) -> list[View]:
     """Return the conflicts that have an address of the span."""
     found = of_both_families(conflicts, "conflicts")
-    return [one for one in found if span.intersect(Range(*parse_span(one["first"], one["last"])))]
+    return [conflict for conflict in found if span.intersect(Range(*parse_span(conflict["first"], conflict["last"])))]
 
 
 def _other_user(conflicts: Mapping[str, Any], address: str) -> str:
     """Return what uses an address without a lease, if nothing else is in doubt there."""
-    found = [one for one in of_both_families(conflicts, "conflicts") if one["first"] == one["last"] == address]
+    listed = of_both_families(conflicts, "conflicts")
+    found = [conflict for conflict in listed if conflict["first"] == conflict["last"] == address]
     return "" if len(found) != 1 or found[0]["leases"] else found[0].get("used_by", "")
 
 
 def _status(status: View) -> None:
-    peer, state, peers, copies = status["peer"], status["state"], status["peers"], status["copies"]
+    peer = status["peer"]
+    state = status["state"]
+    peers = status["peers"]
+    copies = status["copies"]
     ranges = {shown["range"]: _share_text(shown) for shown in status["ranges"]}
     lines = [
         ("peer", f"{peer['name']} (uid {peer['uid']})"),
         ("state", f"{state}: {status['reason']}" if status["reason"] else state),
         *(("range", f"{cidr}: {share}") for cidr, share in ranges.items()),
-        *(() if status["subnet"] in ("", " ".join(ranges)) else [("subnet", _default_text(status["subnet"]))]),
+    ]
+    if status["subnet"] not in ("", " ".join(ranges)):
+        lines.append(("subnet", _default_text(status["subnet"])))
+    lines += [
         ("cluster", status["cluster"] or "none yet"),
         ("leases", str(of_both_families(status, "leases"))),
         ("copies", f"{len(copies['hosts'])} of {copies['wanted']}: {', '.join(copies['hosts']) or 'on no other host'}"),
@@ -149,7 +156,7 @@ def _share_text(shown: View) -> str:
 
 def _default_text(subnets: str) -> str:
     text = f"{subnets} by default"
-    if former := passed_over([parse_cidr(one) for one in subnets.split()]):
+    if former := passed_over([parse_cidr(subnet) for subnet in subnets.split()]):
         text += f"; {former} is not the first, as a pool covers it"
     return text
 
@@ -166,7 +173,7 @@ def _why(options: Namespace) -> None:
         options.address = str(named[0].address)
     found = client(options).why(options.address)
     in_dns = names_in_dns(options, options.address).get(found["address"], [])
-    names = list(dict.fromkeys(filter(None, (found.get("name"), *in_dns))))
+    names = list(dict.fromkeys(name for name in (found.get("name"), *in_dns) if name))
     tenant = tenants_of_pools(options).get(found["pool"]) if found["pool"] else None
     network = planned_networks(options).of(parse_address(found["address"])) if found["pool"] else ""
     group = group_with(options, found["address"])
@@ -174,6 +181,10 @@ def _why(options: Namespace) -> None:
         more = {"names": names, "tenant": tenant, "network": network, "group": group}
         print_json(found | {key: value for key, value in more.items() if value})
         return
+    _print_why(found, names, tenant, network, group)
+
+
+def _print_why(found: Mapping[str, Any], names: list[str], tenant: str | None, network: str, group: View) -> None:
     held = []
     for lease in found["leases"]:
         place = "" if lease["class"] == "group" else f" on {lease['host']}"  # a group moves, and its lease stays
@@ -181,24 +192,30 @@ def _why(options: Namespace) -> None:
     if "used_by" in found:
         held.append(f"{found['used_by']}, without a lease")
     leases = list(map(Lease.from_json, found["leases"]))
-    lines = [
-        ("address", found["address"]),
-        *(("holder", text) for text in held or [f"nobody: {found['free']}"]),
-        *([("group", _place_text(group))] if group else []),
-        *(("pod", pod) for pod in map(pod_of, leases) if pod),
-        *([("names", " ".join(names))] if names else []),
-        *(("note", lease.description) for lease in leases if lease.description),
-        *(("labels", labels_text(lease.user_labels)) for lease in leases if lease.user_labels),
-        *(("note", f"{name}: {text}") for name, text in found.get("descriptions", {}).items()),
-        ("pool", found["pool"] or "none"),
-        *([("network", network)] if network else []),
-        *([("tenant", tenant)] if tenant else []),
-        *([("range", f"{found['range']} is {found['range_state']}")] if "range_state" in found else []),
-        ("owner", found["owner"] or "no host"),
-        *(("before", f"{one['id']} on {one['host']}, {one['since']} to {one['until']}") for one in found["past"][::-1]),
-        *(("ending", f"{host} has not confirmed yet that it does not use the address") for host in found["waits_for"]),
-        *(("missing", f"{host} did not answer, and may know more") for host in found["missing"]),
-    ]
+    lines = [("address", found["address"])]
+    lines += [("holder", text) for text in held or [f"nobody: {found['free']}"]]
+    if group:
+        lines.append(("group", _place_text(group)))
+    lines += [("pod", pod) for pod in map(pod_of, leases) if pod]
+    if names:
+        lines.append(("names", " ".join(names)))
+    lines += [("note", lease.description) for lease in leases if lease.description]
+    lines += [("labels", labels_text(lease.user_labels)) for lease in leases if lease.user_labels]
+    lines += [("note", f"{name}: {text}") for name, text in found.get("descriptions", {}).items()]
+    lines.append(("pool", found["pool"] or "none"))
+    if network:
+        lines.append(("network", network))
+    if tenant:
+        lines.append(("tenant", tenant))
+    if "range_state" in found:
+        lines.append(("range", f"{found['range']} is {found['range_state']}"))
+    lines.append(("owner", found["owner"] or "no host"))
+    for past in reversed(found["past"]):
+        lines.append(("before", f"{past['id']} on {past['host']}, {past['since']} to {past['until']}"))
+    for host in found["waits_for"]:
+        lines.append(("ending", f"{host} has not confirmed yet that it does not use the address"))
+    for host in found["missing"]:
+        lines.append(("missing", f"{host} did not answer, and may know more"))
     print_fields(lines)
 
 
@@ -265,7 +282,7 @@ def _conflicts(conflicts: View) -> None:
                 conflict["first"],
                 conflict["last"],
                 ", ".join(conflict["peers"]),
-                ", ".join(f"{holder_text(one)} {one.address}" for one in map(Lease.from_json, conflict["leases"]))
+                ", ".join(f"{holder_text(lease)} {lease.address}" for lease in map(Lease.from_json, conflict["leases"]))
                 or conflict.get("used_by", "none here"),
                 conflict["since"],
             )
