@@ -78,7 +78,8 @@ def add_command(commands: Commands, name: str, about: str, run: Run, *arguments:
 def add_group(commands: Commands, name: str, about: str, metavar: str) -> Commands:
     """Add a command that only has further commands, such as `range add`. If it exists, return it to add more."""
     if name in commands.choices:
-        [known] = (one for one in commands.choices[name]._actions if isinstance(one, argparse._SubParsersAction))
+        actions = commands.choices[name]._actions
+        [known] = (action for action in actions if isinstance(action, argparse._SubParsersAction))
         known.metavar = f"{known.metavar}|{metavar}"
         return known
     parser = commands.add_parser(name, help=about, description=about)
@@ -161,7 +162,8 @@ def watching_leases(options: argparse.Namespace, daemon: Client, holder: str) ->
     if holder == "_":
         return lambda: True
     return watching(
-        options, lambda: [(one.lease, one.class_, one.description) for one in with_helpers(daemon.lookup(holder))]
+        options,
+        lambda: [(lease.lease, lease.class_, lease.description) for lease in with_helpers(daemon.lookup(holder))],
     )
 
 

@@ -92,14 +92,16 @@ def write_xlsx(path: str, rows: Sequence[Mapping[str, object]]) -> None:
 
     def text(value: str) -> object:
         cell = WriteOnlyCell(sheet, f"'{value}" if value.startswith("'") and _is_formula(value) else value)
-        cell.data_type, cell.quotePrefix = "s", True  # it also stays text when somebody edits it
+        cell.data_type = "s"
+        cell.quotePrefix = True  # it also stays text when somebody edits it
         return cell
 
     try:
-        book, content = Workbook(write_only=True), io.BytesIO()
+        book = Workbook(write_only=True)
+        content = io.BytesIO()
         sheet = book.create_sheet("leases")
         for row in _cells(rows):
-            sheet.append([text(one) if isinstance(one, str) and _is_formula(one) else one for one in row])
+            sheet.append([text(value) if isinstance(value, str) and _is_formula(value) else value for value in row])
         book.save(content)  # an archive whose file has failed prints a traceback when it is collected
         with open(path, "wb") as file:
             file.write(content.getbuffer())
@@ -111,7 +113,9 @@ def _cells(rows: Sequence[Mapping[str, object]]) -> Iterator[list[object]]:
     if rows:
         yield list(rows[0])
     for row in rows:
-        yield [json.dumps(one, ensure_ascii=False) if isinstance(one, dict | list) else one for one in row.values()]
+        yield [
+            json.dumps(value, ensure_ascii=False) if isinstance(value, dict | list) else value for value in row.values()
+        ]
 
 
 def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]], optional: int = 0) -> None:
@@ -119,7 +123,8 @@ def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]], optiona
     table = [list(row) for row in rows]
     kept = [at for at in range(len(titles)) if at < len(titles) - optional or any(row[at] for row in table)]
     if len(kept) < len(titles):
-        titles, table = [titles[at] for at in kept], [[row[at] for at in kept] for row in table]
+        titles = [titles[at] for at in kept]
+        table = [[row[at] for at in kept] for row in table]
     shown = [[str(cell) for cell in row] for row in table]
     widths = [max(map(len, column)) for column in zip(titles, *shown, strict=True)]
     right = [bool(table) and all(isinstance(row[at], int) for row in table) for at in range(len(titles))]

@@ -59,19 +59,20 @@ def _try(daemon: Client, source: int, peers: dict[str, str]) -> dict[str, Path]:
     report = daemon.routes()
     if any(source in parse_cidr(part).range for part in report.get("unrouted", ())):  # 0.4 does not say it
         return {host: Path(host, "not tested", "the first address lies in a network without routes") for host in peers}
-    routes = {one["host"]: one for one in report["routes"] if parse_cidr(one["prefix"]).family == family_of(source)}
+    family = family_of(source)
+    routes = {route["host"]: route for route in report["routes"] if parse_cidr(route["prefix"]).family == family}
     found: dict[str, Path] = {}
     targets: dict[str, int] = {}
     for host, endpoint in peers.items():
         route = routes.get(host)
         own = [parse_address(route["via"])] if route and route["via"] else []
-        usable = [at for at in (*own, *addresses_of(endpoint)) if family_of(at) == family_of(source) and _source(at)]
+        usable = [at for at in (*own, *addresses_of(endpoint)) if family_of(at) == family and _source(at)]
         if route and route["problem"]:
             found[host] = Path(host, "failed", f"no route leads there. {route['problem']}")
         elif usable:
             targets[host] = usable[0]
         else:
-            found[host] = Path(host, "not tested", f"no IPv{family_of(source)} address of that host is known")
+            found[host] = Path(host, "not tested", f"no IPv{family} address of that host is known")
     try:
         answered = answering(source, targets.values())
         alive = answered | _answering_this_host({*targets.values()} - answered)
@@ -100,7 +101,7 @@ def _answering_this_host(targets: set[int]) -> set[int]:
 def addresses_of(endpoint: str) -> list[int]:
     with suppress(OSError, ValueError, RequestError):
         found = socket.getaddrinfo(*parse_endpoint(endpoint), type=socket.SOCK_STREAM)
-        return [parse_address(str(one[4][0]).partition("%")[0]) for one in found]
+        return [parse_address(str(socket_address[0]).partition("%")[0]) for *_, socket_address in found]
     return []
 
 
@@ -111,7 +112,8 @@ def check_handshakes(daemon: Client) -> list[Path]:
     while True:
         alive = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] == "alive"}
         found = daemon.tunnels()
-        paths = [_path(one["host"], one["problem"], found["problem"]) for one in found["hosts"] if one["host"] in alive]
+        tunnels = [tunnel for tunnel in found["hosts"] if tunnel["host"] in alive]
+        paths = [_path(tunnel["host"], tunnel["problem"], found["problem"]) for tunnel in tunnels]
         is_ready = bool(found["addresses"]) and all(path.result != "failed" for path in paths)
         if is_ready or found["problem"] == wireguard.MISSING or time.monotonic() > end_s:
             return sorted(paths)

@@ -70,7 +70,7 @@ def waits_for_daemon(connect: Callable[[], Client], holder: str | None = None) -
 def why_waiting(daemon: Client, holder: str | None) -> str:
     """Return what the daemon waits for, or "" if it knows no reason. Raises RingIpamError."""
     status = daemon.status()
-    pending = next((one["waiting_for"] for one in status["pending"] if one["id"] == holder), "")
+    pending = next((request["waiting_for"] for request in status["pending"] if request["id"] == holder), "")
     if status["reason"]:
         return f"the daemon, which is in state {status['state']}: {status['reason']}"
     if pending:
@@ -79,16 +79,22 @@ def why_waiting(daemon: Client, holder: str | None) -> str:
     return f"the daemon; out of its reach: {', '.join(away)}" if away else ""
 
 
+def _no_reason() -> str:
+    return ""
+
+
 class _Subject:
     def __init__(self, what: str, reason: Callable[[], str]) -> None:
-        self.what, self.reason, self.text = what, reason, what
+        self.what = what
+        self.reason = reason
+        self.text = what
 
 
 class _Display:
     def __init__(self, what: str) -> None:
         import threading  # here, as commands in scripts do not need it
 
-        self.subject = _Subject(what, str)
+        self.subject = _Subject(what, _no_reason)
         self._streams = sys.stdin, sys.stdout, sys.stderr
         self._out = sys.stderr
         self._redraws = self._out.isatty() and os.environ.get("TERM") != "dumb"
@@ -97,7 +103,7 @@ class _Display:
         self._quiet_since_s = time.monotonic()
         self._line_is_open = False
         self._drawn = ""
-        sys.stdin, sys.stdout, sys.stderr = (cast(TextIO, _Stream(one, self)) for one in self._streams)
+        sys.stdin, sys.stdout, sys.stderr = (cast(TextIO, _Stream(stream, self)) for stream in self._streams)
         # Two threads, as a daemon that hangs must not stop the display.
         for step, pause_s in (self._draw, DRAW_S), (self._ask, ASK_S):
             threading.Thread(target=self._repeat, args=(step, pause_s), daemon=True).start()

@@ -21,7 +21,7 @@ def unit_text() -> str:
 def unit_problem() -> str:
     """Return why the unit cannot start this installation, or ""."""
     for path in (sys.argv[0], sys.executable, Path(sys.executable).resolve()):
-        if hidden := next((one for one in HIDDEN if Path(path).absolute().is_relative_to(one)), ""):
+        if hidden := next((directory for directory in HIDDEN if Path(path).absolute().is_relative_to(directory)), ""):
             problem = f"the unit cannot start {path}, as it hides {hidden} from the daemon"
             return f"{problem}: install ringipam elsewhere, such as in /opt"
     return ""
