@@ -277,7 +277,7 @@ class _Connection:
         self.due = math.inf  # requests have their own timeout
         self._handling = True
         if request.method != "GET":
-            # After a pause of this process, a release whose caller has given up could end a newer lease (S18).
+            # After a pause of this process, a release whose caller has given up could end a newer lease.
             self._hangups.check()
         response = await self._handler(request)
         self._handling = False

@@ -77,7 +77,8 @@ def _figures(status: Mapping[str, Any]) -> Iterator[Metric]:
     yield addresses
     yield reachable
     yield _by_state("ringipam_peers", "Other members.", status["peers"])
-    yield _by_state("ringipam_state", "1 for the node's state.", {one: int(status["state"] == one) for one in STATES})
+    states = {state: int(status["state"] == state) for state in STATES}
+    yield _by_state("ringipam_state", "1 for the node's state.", states)
     yield GaugeMetricFamily("ringipam_leases", "Leases of this node.", status["leases"])
     yield GaugeMetricFamily("ringipam_pending_requests", "Requests that wait for space.", len(status["pending"]))
     yield GaugeMetricFamily("ringipam_warnings", "Warnings in `ringipam status`.", len(status["warnings"]))
@@ -98,8 +99,9 @@ def _pools(host: str, usage: Mapping[str, Any]) -> Iterator[Metric]:
     for area in usage["usage"]:
         where = [area["pool"], area["cidr"]]
         for usage_there in area["hosts"]:
-            for state in ("leased", "resting", "free") if usage_there["host"] == host else ():
-                addresses.add_metric([*where, state], usage_there[state])
+            if usage_there["host"] == host:
+                for state in ("leased", "resting", "free"):
+                    addresses.add_metric([*where, state], usage_there[state])
         if area["full_in_hours"] is not None:
             full.add_metric(where, area["full_in_hours"])
     yield addresses

@@ -125,7 +125,7 @@ def _operation(route: Route) -> Schema:
 def _inlined(schema: Any, structs: dict[str, Schema]) -> Any:
     """Return a schema with the structs in place of the references to them."""
     if isinstance(schema, list):
-        return [_inlined(item, structs) for item in schema]
+        return [_inlined(subschema, structs) for subschema in schema]
     if not isinstance(schema, dict):
         return schema
     whole = structs[schema["$ref"]] if "$ref" in schema else schema

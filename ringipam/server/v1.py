@@ -97,7 +97,7 @@ def _response(request: Verb, answer: object) -> Response:
             shown = lease.as_json() | ({"unreached": unreached} if unreached else {})
             return json_response(CREATED if new else OK, shown)
         case AllLeased(leased):
-            status = CREATED if any(one.new for one in leased) else OK
+            status = CREATED if any(part.new for part in leased) else OK
             return json_response(status, {"leases": [lease.as_json() for lease in answer.leases]})
         case LeaseList() if isinstance(request, Leases) and request.cluster:
             shown = answer.as_json()

@@ -154,7 +154,11 @@ async def _default_of(asker: Asker, holder: str) -> Cidr:
     if (former := passed_over(subnets)) is None:
         return subnets[0]
     leases = (lease for lease in await leases_of(asker, holder) if lease.class_ != BLOCK)
-    return next((one for lease in leases for one in (subnets[0], former) if lease.at in one.range), subnets[0])
+    for lease in leases:
+        for subnet in (subnets[0], former):
+            if lease.at in subnet.range:
+                return subnet
+    return subnets[0]
 
 
 async def _lookup(asker: Asker, arguments: Arguments) -> Response:
