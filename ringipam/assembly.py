@@ -76,7 +76,8 @@ def for_this_host(config: Config) -> Config:
     """Return the configuration with what is decided for this host. Raises RequestError."""
     config = _with_routes(config)
     for module in features.modules("host"):
-        config = module.for_this_host(config) if hasattr(module, "for_this_host") else config
+        if hasattr(module, "for_this_host"):
+            config = module.for_this_host(config)
     return config
 
 
@@ -126,7 +127,12 @@ def _open_cni(host: Host) -> AbstractAsyncContextManager[Sequence[Route]]:
 async def _open_api(config: Config, host: Host, asker: Asker, cni: Sequence[Route]) -> AsyncIterator[None]:
     """Serve the API through `asker`. Credentials are read again when their files change."""
     rotated = ReloadedFiles("the credentials of --http", access.files(config), lambda _: access.read_access(config))
-    host.warn_by(lambda: [*access.notice(config), *filter(None, [rotated.problem])])
+
+    def warnings() -> list[str]:
+        problems = [rotated.problem] if rotated.problem else []
+        return [*access.notice(config), *problems]
+
+    host.warn_by(warnings)
     async with (
         serve_api(
             asker,
@@ -153,7 +159,7 @@ async def _reload_credentials(rotated: ReloadedFiles[access.Access]) -> None:
 
 def _router_warnings(node: Node) -> list[str]:
     """Warn if containers cost this host its IPv6 default route. Only those with IPv6 switch its forwarding on."""
-    has_ipv6 = any(one.family == 6 for one in (*node.config.ranges, *node.ranges))
+    has_ipv6 = any(cidr.family == 6 for cidr in (*node.config.ranges, *node.ranges))
     return advertisements.warnings() if has_ipv6 else []
 
 

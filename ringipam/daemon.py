@@ -93,7 +93,8 @@ async def _reconfigure(host: Host, reload: Callable[[], Config]) -> None:
     node = host.node
     try:
         new = for_this_host(await trio.to_thread.run_sync(reload))
-        changed = [one.name for one in fields(Config) if getattr(new, one.name) != getattr(node.config, one.name)]
+        names = [field.name for field in fields(Config)]
+        changed = [name for name in names if getattr(new, name) != getattr(node.config, name)]
         live = {name: getattr(new, name) for name in changed if name in CHANGEABLE}
         config = replace(node.config, **live)
     except RingIpamError as error:
@@ -126,9 +127,12 @@ async def _report(node: Node) -> None:
 async def _state(node: Node) -> str:
     """Return the node's state as one line. It is not cached, as the answer shows that the node is alive."""
     status = await node.status()
-    leases, free = count_text(status["leases"], "lease"), count_text(status["free"], "address")
+    leases = count_text(status["leases"], "lease")
+    free = count_text(status["free"], "address")
     text = f"{status['state']}: {leases}, {free} free, {count_text(status['peers']['alive'], 'peer')} alive"
-    return "STATUS=" + " ".join(f"{text}; {status['reason']}".split() if status["reason"] else [text])
+    if status["reason"]:
+        text = " ".join(f"{text}; {status['reason']}".split())
+    return f"STATUS={text}"
 
 
 async def _announce_node(config: Config, node: Node, journal: Journal) -> None:
