@@ -6,14 +6,14 @@ from collections.abc import Iterator, Sequence
 
 from ringipam.core.ownership.fairshare import SHARE_MAX
 from ringipam.model.counts import count_text
-from sim.play.outcome import DELAYED_MS, Alternative, Healing, Outcome, Reserve
+from sim.play.outcome import DELAYED_MS, Alternative, Healing, Outcome, Refusal, Reserve
 from sim.play.roster import NAMED_MAX
 from sim.play.site import AGREE_MS_MAX
-from sim.play.times import time_text
+from sim.play.times import HOUR_MS, time_text
 
 HEADINGS = ("from", "to", "what happens", "side", "served", "delayed", "refused", "longest wait")
 TEXT_COLUMNS = 4
-HOUR_MS = 3_600_000
+CHANGES = {"iprange": "A larger range", "founders": "Forming the ring together"}
 DAY_MS = 24 * HOUR_MS
 
 
@@ -52,18 +52,20 @@ def summary(outcome: Outcome) -> list[str]:
     met = "met so far" if outcome.partial else "met"
     for key, most in outcome.expect.items():
         verdict = f"NOT MET, as there were {getattr(outcome, key)}" if key in outcome.unmet else met
-        lines.append(f"Expected {f'at most {most}' if most else 'no'} {key} starts: {verdict}.")
+        limit = f"at most {most}" if most else "no"
+        lines.append(f"Expected {limit} {key} starts: {verdict}.")
     return lines
 
 
 def rows(outcome: Outcome) -> Iterator[tuple[str, ...]]:
     """A row under HEADINGS for each side of each phase."""
     for phase in outcome.phases:
+        when = time_text(phase.from_ms), time_text(phase.until_ms), phase.what
         for side in phase.sides:
-            when = time_text(phase.from_ms), time_text(phase.until_ms), phase.what
             counts = map(str, (side.served, side.delayed, side.refused))
             wait = time_text(side.longest_wait_ms) if side.served or side.delayed else "-"
-            yield *(when if side is phase.sides[0] else ("", "", "")), side.name, *counts, wait
+            yield *when, side.name, *counts, wait
+            when = "", "", ""  # only the first row of a phase has its times
 
 
 def explained(outcome: Outcome, reserve: Reserve) -> list[str]:
@@ -75,11 +77,12 @@ def explained(outcome: Outcome, reserve: Reserve) -> list[str]:
     if reserve.lasted_ms is not None:
         lines.append(f"It ran dry after {time_text(reserve.lasted_ms)}, and lacked {reserve.lacked}.")
         return lines + _advice(outcome, reserve)
+    left = "1 was left" if reserve.free_at_end == 1 else f"{reserve.free_at_end} were left"
     if reserve.would_last_ms is not None:
         lasts = _roughly(reserve.would_last_ms)
-        lines.append(f"{reserve.free_at_end} were left. At the rate at which they fell, they would last {lasts}.")
+        lines.append(f"{left}. At the rate at which they fell, they would last {lasts}.")
     else:
-        lines.append(f"{reserve.free_at_end} were left, and the number of its containers did not grow.")
+        lines.append(f"{left}, and the number of its containers did not grow.")
     return lines
 
 
@@ -88,13 +91,17 @@ def _roughly(ms: int) -> str:
         return "more than a year"
     if ms > 3 * DAY_MS:
         return f"about {round(ms / DAY_MS)} days"
-    return f"about {time_text(round(ms / 60_000) * 60_000 if ms > HOUR_MS else ms)}"
+    if ms > HOUR_MS:
+        ms = round(ms / 60_000) * 60_000
+    return f"about {time_text(ms)}"
 
 
 def _advice(outcome: Outcome, reserve: Reserve) -> list[str]:
     tried = {alternative.change: alternative for alternative in reserve.alternatives}
     lines = [_tried(reserve, alternative) for alternative in tried.values()]
-    if outcome.partial or outcome.violation or any(alternative.helps for alternative in tried.values()):
+    lines += [f"{CHANGES[change]} was not tried: {why}." for change, why in outcome.untried.items()]
+    is_open = outcome.partial or outcome.violation or outcome.untried
+    if is_open or any(alternative.helps for alternative in tried.values()):
         return lines
     if "iprange" not in tried:
         lines.append("No larger range is possible here.")
@@ -107,7 +114,7 @@ def _tried(reserve: Reserve, alternative: Alternative) -> str:
     is_range = alternative.change == "iprange"
     setting = f"a /{alternative.iprange.partition('/')[2]}" if is_range else "all hosts as founders"
     result = f"with {setting}, this side begins with {alternative.free_at_start}"
-    change = "A larger range" if is_range else "Forming the ring together"
+    change = CHANGES[alternative.change]
     if alternative.helps:
         missing = reserve.free_at_start + reserve.lacked - alternative.free_at_start
         verdict = f"still {missing} too few" if missing > 0 else "enough"
@@ -122,12 +129,14 @@ def _tried(reserve: Reserve, alternative: Alternative) -> str:
 
 def details(outcome: Outcome) -> list[list[str]]:
     """The paragraphs below the table."""
-    refusals = [
-        f"{count_text(one.count, 'start')} refused, first on {one.host} at {time_text(one.at_ms)}: {one.message}"
-        for one in outcome.refusals
-    ]
+    refusals = [_refusal(refusal) for refusal in outcome.refusals]
     healings = [_healing(outcome, healing) for healing in outcome.healings]
     return [lines for lines in ([_dry(outcome), *refusals], healings) if lines]
+
+
+def _refusal(refusal: Refusal) -> str:
+    starts = count_text(refusal.count, "start")
+    return f"{starts} refused, first on {refusal.host} at {time_text(refusal.at_ms)}: {refusal.message}"
 
 
 def _dry(outcome: Outcome) -> str:

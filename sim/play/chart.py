@@ -11,7 +11,9 @@ from sim.play.deployment import CALM
 from sim.play.outcome import Outcome, Phase, Reserve
 from sim.play.times import time_text
 
-WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 900, 260, 70, 870, 24, 230
+WIDTH, HEIGHT = 900, 260
+LEFT, RIGHT = 70, 870
+TOP, BOTTOM = 24, 230
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#b07d00", "#56b4e9", "#333333")
 DASHES = ("none", "8 4", "2 3")
 TICKS_MS = tuple(1_000 * seconds for seconds in (1, 5, 10, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400))
@@ -32,13 +34,14 @@ tr > :nth-child(n+5) { text-align: right; font-variant-numeric: tabular-nums }
 
 def page(outcome: Outcome, title: str) -> str:
     events = [f"{time_text(phase.from_ms)}: {phase.what}" for phase in _eventful(outcome)]
+    charts = _by_side(outcome) if outcome.reserves else _by_group(outcome)
     parts = [
         '<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">',
         f"<title>{escape(title)}</title><style>{STYLE}</style><main><h1>{escape(title)}</h1>",
         _tags("p", answer.setting(outcome)),
         *(_tags("h2" if any(word in line for word in ALARMS) else "p", [line]) for line in answer.summary(outcome)),
         f"<ol>{_tags('li', events)}</ol>",
-        *(_by_side(outcome) if outcome.reserves else _by_group(outcome)),
+        *charts,
         f"<h2>Starts</h2><table><tr>{_tags('th', answer.HEADINGS)}</tr>",
         *(f"<tr>{_tags('td', row)}</tr>" for row in answer.rows(outcome)),
         "</table>",
@@ -107,7 +110,8 @@ def _chart(outcome: Outcome, title: str, lines: Mapping[str, Sequence[int]]) -> 
     for ms in range(0, end_ms + 1, next(tick for tick in TICKS_MS if 8 * tick >= end_ms)):
         yield f'<text x="{x(ms)}" y="{BOTTOM + 20}" text-anchor="middle">{time_text(ms)}</text>'
     for number, (name, values) in enumerate(lines.items()):
-        points = " ".join(f"{x(one.at_ms)},{y(value)}" for one, value in zip(outcome.samples, values, strict=True))
+        sampled = zip(outcome.samples, values, strict=True)
+        points = " ".join(f"{x(sample.at_ms)},{y(value)}" for sample, value in sampled)
         yield f'<polyline points="{points}" {_pen(number)}><title>{escape(name)}</title></polyline>'
     yield '</svg><p class="legend">'
     for number, name in enumerate(lines):

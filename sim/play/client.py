@@ -37,7 +37,9 @@ class _SimulatedDaemon(DaemonInterface):
     """Its coroutines are never suspended, as `Client` demands."""
 
     def __init__(self, site: Site, name: str) -> None:
-        self._site, self._name, self._idle = site, name, []
+        self._site = site
+        self._name = name
+        self._idle = []
 
     async def _dial(self) -> NoReturn:
         raise NotImplementedError
@@ -93,7 +95,7 @@ class Host(Client):
                 raise RequestError(f"{self.name} had no event for {silent} of simulated time: give `follow=False`")
             site.world.run_for(ceil(seconds * 1_000))
 
-        def each(events: Events) -> Iterator[results.EventDict]:
+        def blocking(events: Events) -> Iterator[results.EventDict]:
             nonlocal asked_ms
             while True:
                 asked_ms = site.now_ms
@@ -105,7 +107,8 @@ class Host(Client):
                     return
 
         timeout_s = daemon._timeout_of(timeout)
-        return each(Events(daemon.perform, sleep, after, follow, interval, timeout_s, lambda: site.now_ms / 1_000))
+        events = Events(daemon.perform, sleep, after, follow, interval, timeout_s, lambda: site.now_ms / 1_000)
+        return blocking(events)
 
     def connect_guest(self, *arguments: object, **keywords: object) -> NoReturn:
         """Raise RequestError. The kernel of the machine that runs the test stays as it is."""

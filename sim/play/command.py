@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,11 +16,12 @@ from tqdm import tqdm
 from ringipam.errors import RequestError, RingIpamError
 from sim.play.answer import in_words
 from sim.play.chart import page
+from sim.play.outcome import INTERRUPTED
 from sim.play.player import play
 from sim.play.reading import load
 
 BAR = "{desc} {percentage:3.0f}% |{bar}| {remaining} left"
-INTERRUPTED = 130
+EXIT_INTERRUPTED = 130
 
 
 def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -46,11 +48,15 @@ def _play(options: argparse.Namespace) -> int:
             outcome = play(deployment, options.seed, progress.show)
         except RingIpamError as error:
             raise RequestError(f"{options.file}: {error.message}") from None
+        except KeyboardInterrupt:
+            progress.close()
+            print("Interrupted while the hosts formed the ring, so there is no answer yet.", file=sys.stderr)
+            return EXIT_INTERRUPTED
     print(json.encode(outcome).decode() if options.json else in_words(outcome))
     if options.html:
         options.html.write_text(page(outcome, options.file.name), encoding="utf-8", errors="replace")
-    if outcome.partial:
-        return INTERRUPTED
+    if outcome.partial or INTERRUPTED in outcome.untried.values():
+        return EXIT_INTERRUPTED
     return 1 if outcome.violation or outcome.unmet else 0
 
 
@@ -76,7 +82,7 @@ class _Progress:
 
     def interrupt(self, number: int, frame: object) -> None:
         if self._is_interrupted:  # the user does not want to wait
-            raise SystemExit(INTERRUPTED)
+            raise SystemExit(EXIT_INTERRUPTED)
         self._is_interrupted = True
 
     def close(self) -> None:

@@ -36,7 +36,9 @@ class Containers(Checker):
 
     def __init__(self, site: Site, deployment: Deployment, phases: list[Phase]) -> None:
         super().__init__(site.world)
-        self._site, self._deployment, self._phases = site, deployment, phases
+        self._site = site
+        self._deployment = deployment
+        self._phases = phases
         hosts = deployment.loads
         self._on: set[str] = set()
         """The machines that start containers."""

@@ -35,8 +35,11 @@ class Operator:
     """Carries out `events` at their times, and others at `begin`. An event that lasts beyond `duration_ms` stays."""
 
     def __init__(self, site: Site, containers: Workload, events: Sequence[Event], duration_ms: float) -> None:
-        self._site, self._world, self._containers = site, site.world, containers
-        self._after, self._duration_ms = site.world.loop.after, duration_ms
+        self._site = site
+        self._world = site.world
+        self._containers = containers
+        self._after = site.world.loop.after
+        self._duration_ms = duration_ms
         self.healings: list[Healing] = []
         self.unhealed: list[tuple[Healing, Callable[[], bool]]] = []
         """Each with the test of whether its command is done."""
@@ -206,6 +209,6 @@ class Operator:
             healing.waits_for = "" if done else self._last_error
             if done and agrees:
                 healing.took_ms = self._site.now_ms - healing.at_ms
-        self.unhealed = [one for one in self.unhealed if one[0].took_ms is None]
+        self.unhealed = [(healing, is_done) for healing, is_done in self.unhealed if healing.took_ms is None]
         if self.unhealed:
             self._after(LOOK_MS, self._look)

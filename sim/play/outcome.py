@@ -31,6 +31,10 @@ class Phase(Struct):
     sides: list[Side]
 
 
+INTERRUPTED = "interrupted"
+"""In `Outcome.untried`: the user did not wait for the trial."""
+
+
 class Alternative(Struct):
     """What a side has when its split begins, if one key of the file is changed."""
 
@@ -104,7 +108,7 @@ class Outcome(Struct):
     seed: int
     played_ms: int
     partial: bool
-    """The user has interrupted the run, or the trials after it."""
+    """The user has interrupted the run."""
     violation: str | None
     """It ends the run."""
     served: int
@@ -121,3 +125,5 @@ class Outcome(Struct):
     unmet: list[str]
     """The keys of `expect` that do not hold."""
     samples: list[Sample]
+    untried: dict[Change, str] = {}
+    """A change whose trial did not end → why not."""

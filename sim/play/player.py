@@ -13,7 +13,7 @@ from sim.play import alternatives
 from sim.play.containers import Containers
 from sim.play.deployment import Deployment
 from sim.play.operator import Operator
-from sim.play.outcome import Outcome, Phase, Reserve, Sample, Side
+from sim.play.outcome import INTERRUPTED, Outcome, Phase, Reserve, Sample, Side
 from sim.play.reserves import watch_sides
 from sim.play.site import AGREE_MS_MAX, LOOK_MS, Site
 
@@ -31,22 +31,27 @@ def no_progress(task: str, done: int, total: int) -> None:
 def play(deployment: Deployment, seed: int, progress: Progress = no_progress) -> Outcome:
     """Equal arguments give equal outcomes. After a KeyboardInterrupt during the run, the outcome is partial.
 
-    Raises RingIpamError if the hosts refuse the address plan.
+    Raises RingIpamError if the hosts refuse the address plan, and KeyboardInterrupt while they form the ring.
     """
     outcome = _Player(deployment, seed, progress).play()
     dry = [reserve for reserve in outcome.reserves if reserve.lacked]
-    if not dry:
-        return outcome
-    for trial in alternatives.trials(deployment, dry):
-        if outcome.partial or outcome.violation:
-            break
+    if dry and not outcome.partial and not outcome.violation:
+        _try_all(alternatives.trials(deployment, dry), seed, outcome, progress)
+    return outcome
+
+
+def _try_all(trials: list[alternatives.Trial], seed: int, outcome: Outcome, progress: Progress) -> None:
+    for number, trial in enumerate(trials):
         try:
             _try(trial, seed, outcome.reserves, progress)
+        except RingIpamError as error:
+            outcome.untried[trial.change] = error.message
         except KeyboardInterrupt:
-            outcome.partial = True
+            outcome.untried |= {unfinished.change: INTERRUPTED for unfinished in trials[number:]}
+            return
         except Violation as error:
             outcome.violation = f"{_what(error)}, in the trial with {trial.title}"
-    return outcome
+            return
 
 
 def _try(trial: alternatives.Trial, seed: int, reserves: list[Reserve], progress: Progress) -> None:
@@ -57,11 +62,8 @@ def _try(trial: alternatives.Trial, seed: int, reserves: list[Reserve], progress
 
     gc.collect()  # or the last world would still take memory
     until_ms = max(reserve.from_ms for reserve in reserves if reserve.lacked)
-    try:
-        player = _Player(trial.deployment, seed, trying)
-        player.run_until(until_ms, until_ms)
-    except RingIpamError:
-        return  # the plan does not fit the range. The answer says that it was not tried
+    player = _Player(trial.deployment, seed, trying)
+    player.run_until(until_ms, until_ms)
     for reserve, watch in zip(reserves, player.watches, strict=True):
         if reserve.lacked:
             reserve.alternatives.append(trial.judge(reserve, watch.reserve.free_at_start))

@@ -18,11 +18,10 @@ from sim.play.deployment import Deployment, Event, Kind, Load, rates_of
 from sim.play.roster import Roster
 from sim.play.site import TIMEOUT_MS
 from sim.play.tables import Table
-from sim.play.times import parse_ms, time_text
+from sim.play.times import HOUR_MS, parse_ms, time_text
 
 T = TypeVar("T")
 
-HOUR_MS = 3_600_000
 DURATION_MS_MAX = 24 * HOUR_MS
 STARTS_MAX = 500_000
 BURST_MAX = 5_000
@@ -140,7 +139,8 @@ def _events(top: Table, roster: Roster, duration_ms: int) -> tuple[Event, ...]:
         raise tables[EVENTS_MAX].error([], f"a file has at most {EVENTS_MAX} events")
     since_ms = dict.fromkeys(roster.group_of, 0)
     until_ms: dict[str, int] = {}
-    timed = sorted(((table, _timed(table, duration_ms)) for table in tables), key=lambda one: one[1].at_ms)
+    timed = [(table, _timed(table, duration_ms)) for table in tables]
+    timed.sort(key=lambda table_and_event: table_and_event[1].at_ms)
     # A split also places the hosts that join while it lasts, so all hosts get their names first.
     joining: list[list[str]] = [table.get(Kind.JOIN, roster.add, []) for table, _ in timed]
     events = []

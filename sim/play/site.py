@@ -205,7 +205,7 @@ def sides_of(hosts: Sequence[str], splits: Sequence[Sides]) -> list[list[str]]:
 
 
 def _across(sides: Sides) -> Iterator[tuple[str, str]]:
-    return (pair for one, other in permutations(sides, 2) for pair in product(one, other))
+    return (pair for side, other_side in permutations(sides, 2) for pair in product(side, other_side))
 
 
 def _agree(peers: Sequence[Peer]) -> bool:

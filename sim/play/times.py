@@ -7,7 +7,8 @@ import re
 from ringipam.errors import RequestError
 from ringipam.model.text import typed
 
-UNITS = {"ms": 1, "s": 1_000, "sec": 1_000, "m": 60_000, "min": 60_000, "h": 3_600_000}
+HOUR_MS = 3_600_000
+UNITS = {"ms": 1, "s": 1_000, "sec": 1_000, "m": 60_000, "min": 60_000, "h": HOUR_MS}
 PART = r"([0-9]{1,9}(?:\.[0-9]{1,9})?) ?(ms|sec|s|min|m|h) ?"
 
 

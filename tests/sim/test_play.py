@@ -25,6 +25,7 @@ from sim.play.containers import Containers
 from sim.play.outcome import Outcome
 from sim.play.player import play
 from sim.play.reading import load
+from sim.play.site import Site
 from sim.play.times import parse_ms
 from sim.world.cluster import Request, World
 
@@ -225,6 +226,16 @@ def test_ctrl_c_prints_the_answer_so_far(monkeypatch: pytest.MonkeyPatch, capsys
     assert "burst" not in said
     assert "PARTIAL ANSWER" in Path("page.html").read_text()
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+
+def test_ctrl_c_while_the_ring_forms_says_that_there_is_no_answer(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(Site, "await_share", lambda site, name: signal.raise_signal(signal.SIGINT))
+
+    assert main(["play", saved(f"founders = 1\n{SMALL}")]) == 130
+
+    assert capsys.readouterr() == ("", "Interrupted while the hosts formed the ring, so there is no answer yet.\n")
 
 
 def test_a_run_keeps_nothing_of_the_containers_that_have_ended() -> None:

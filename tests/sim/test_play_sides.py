@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from ringipam.errors import NotReadyError
 from sim.play.answer import in_words
 from sim.play.chart import page
 from sim.play.outcome import Outcome
@@ -52,6 +53,23 @@ def test_a_side_lasts_as_long_as_arithmetic_says_and_lacks_the_rest() -> None:
     assert (rich.lasted_ms, rich.lacked, rich.alternatives) == (None, 0, [])
     assert rich.free_at_end == rich.free_at_start - 12
     assert rich.would_last_ms == rich.free_at_start * 5_000
+
+
+@pytest.mark.parametrize(
+    ("error", "why"), [(KeyboardInterrupt(), "interrupted"), (NotReadyError("no ring formed"), "no ring formed")]
+)
+def test_a_trial_that_does_not_end_gives_no_advice_and_keeps_the_answer(error: BaseException, why: str) -> None:
+    def end_the_trials(task: str, done: int, total: int) -> None:
+        if task.startswith("trying"):
+            raise error
+
+    Path("my.toml").write_text(STEADY.replace('"0s"', '"2s"'))
+
+    said = in_words(play(load(Path("my.toml")), 1, end_the_trials))
+
+    assert f"A larger range was not tried: {why}." in said
+    assert NEITHER not in said
+    assert "PARTIAL" not in said
 
 
 def test_a_refused_container_is_not_missed_after_its_lifetime() -> None:

@@ -145,13 +145,16 @@ class Solo(Answering):
         dialled: str = "",
         address_range: str | None = None,
         observer: bool = False,
+        listens_at: str = "",
+        incarnation: int = 1,
     ) -> list[Effect]:
         """Link `peer` and let it greet, by default as a member of the same ring."""
         link = self._links[peer] = len(self._links) + 1
         self.step(LinkUp(link, dialled, "192.0.2.9"))
         said = self.peer.cluster if cluster is None else cluster
         ranges = tuple(map(parse_cidr, (address_range or self.address_range).split()))
-        hello = Hello(PROTOCOL_MIN, PROTOCOL_MAX, peer, ranges, said, f"{peer}:6783", 1, observer, 1)
+        address = listens_at or f"{peer}:6783"
+        hello = Hello(PROTOCOL_MIN, PROTOCOL_MAX, peer, ranges, said, address, incarnation, observer, 1)
         return self.step(Received(link, hello))
 
     def unlink(self, peer: str) -> list[Effect]:

@@ -71,6 +71,8 @@ REFUSE_TOO = {
     "features/networks/creating.py": (4, "refuses a name or a subnet for a network, and no address"),
     "features/networks/requests.py": (2, "refuses to remove a network, and no address"),
     "features/pods/host.py": (1, "rewords a refusal"),
+    "features/guests/host.py": (1, "refuses to connect a lease that the core has given to another kind of holder"),
+    "client/wiring.py": (5, "refuses links, interfaces and routes that exist, and issues no address"),
     "features/tenants/cli.py": (1, "refuses the name of a token, and no address"),
     "runtimes/docker/driver.py": (2, "rewords refusals"),
     "runtimes/watch/watcher.py": (1, "reads the namespaces of one holder, which the core does not know"),

@@ -130,6 +130,19 @@ def test_a_linked_host_is_not_warned_of_under_its_name() -> None:
     assert "cannot reach" not in solo.warnings()
 
 
+def test_the_warning_of_an_address_ends_when_a_linked_host_moves_there() -> None:
+    solo = Solo(dial=("10.9.9.9:6783",))
+    solo.link(B)
+    assert fail_dials(solo, "10.9.9.9:6783", 3)
+    assert "cannot reach" in solo.warnings()
+
+    solo.unlink(B)
+    solo.link(B, listens_at="10.9.9.9:6783", incarnation=2)
+    fail_dials(solo, "10.9.9.9:6783", 5)
+
+    assert "cannot reach" not in solo.warnings()
+
+
 def test_connect_dials_the_address_of_a_linked_host_again() -> None:
     solo = Solo()
     solo.link(B)
