@@ -12,7 +12,7 @@ from sphinx.util.logging import getLogger
 
 HERE = Path(__file__).parent
 sys.path[:0] = [str(HERE), str(HERE.parents[1])]
-ENTRY = re.compile(r"^- \[(.*?)\]\((.*?)\.md\)", re.MULTILINE)
+ENTRY = re.compile(r"^(?:-|\d\.) \[(.*?)\]\((.*?)\.md\)", re.MULTILINE)
 TITLES = {f"docs/{page}": title for title, page in ENTRY.findall((HERE.parent / "index.md").read_text())}
 FROM_OUTSIDE = re.compile(r"""(?:<link [^>]*href=|<\w+ [^>]*src=|url\(|@import )["']?(?:https?:)?//[^"')]*""")
 

@@ -202,7 +202,7 @@ def with_the_plan_of_the_manual(running):
 
 
 @pytest.mark.usefixtures("with_the_plan_of_the_manual")
-@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("docs/library.md", 6)])
+@pytest.mark.parametrize(("page", "count"), [("README.md", 2), ("docs/library.md", 6)])
 def test_the_examples_print_what_their_comments_say(page, count, running, tmp_path, monkeypatch):
     monkeypatch.setenv("RINGIPAM_SOCKET", str(running.socket))
     programs = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)

@@ -25,7 +25,7 @@ pytestmark = [
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = "address-plan", "spares", "machines", "groups"
-"""In the order of the table in the README. The hosts launch as the first one says."""
+"""The hosts launch as the first one says."""
 PASSWORD = "/etc/ringipam/password"
 """Where the pages keep the password. Each host of the test has it in its home instead, so the real file stays."""
 PATIENCE_S = 40

@@ -62,10 +62,10 @@ def set_up(hosts: Hosts, *questions: str, page: str = "README.md", tunnels: bool
         assert "warning" not in screen
 
 
-def run_example(hosts: Hosts, engine: str) -> None:
+def run_example(hosts: Hosts, engine: str, page: str = "README.md") -> None:
     for host in hosts:
         host.add_image(engine)
-    printed = type_example(hosts, "README.md", f"{engine} run")
+    printed = type_example(hosts, page, f"{engine} run")
     assert SHOWN in printed
     assert "1 packets received" in printed[-1]
 
@@ -157,13 +157,13 @@ def test_the_readme_in_a_cloud_with_docker_28(make: Make) -> None:
 
 
 @pytest.mark.feature("podman")
-def test_the_readme_with_podman_5(make: Make) -> None:
+def test_the_first_containers_with_podman_5(make: Make) -> None:
     hosts = host1, host2 = make(PODMAN_5).hosts
     for host in hosts:  # the machine of the test may keep the controller `pids` in cgroup v1
         host.run("printf '[containers]\\npids_limit = 0\\n' > /etc/containers/containers.conf")
 
     set_up(hosts, "by name (DNS)", "Serve a page")
-    run_example(hosts, "podman")
+    run_example(hosts, "podman", "docs/runtimes.md")
     for network in "web", "podman":
         ping(host2, "podman", network, OUTSIDE)
     assert host2.warnings() == []
