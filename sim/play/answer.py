@@ -14,6 +14,8 @@ from sim.play.times import HOUR_MS, time_text
 HEADINGS = ("from", "to", "what happens", "side", "served", "delayed", "refused", "longest wait")
 TEXT_COLUMNS = 4
 CHANGES = {"iprange": "A larger range", "founders": "Forming the ring together"}
+DIP = 0.75
+"""A side that had less than this part of what was left came closer to running dry than its end shows."""
 DAY_MS = 24 * HOUR_MS
 
 
@@ -77,13 +79,18 @@ def explained(outcome: Outcome, reserve: Reserve) -> list[str]:
     if reserve.lasted_ms is not None:
         lines.append(f"It ran dry after {time_text(reserve.lasted_ms)}, and lacked {reserve.lacked}.")
         return lines + _advice(outcome, reserve)
+    return [*lines, _forecast(reserve)]
+
+
+def _forecast(reserve: Reserve) -> str:
     left = "1 was left" if reserve.free_at_end == 1 else f"{reserve.free_at_end} were left"
-    if reserve.would_last_ms is not None:
-        lasts = _roughly(reserve.would_last_ms)
-        lines.append(f"{left}. At the rate at which they fell, they would last {lasts}.")
-    else:
-        lines.append(f"{left}, and the number of its containers did not grow.")
-    return lines
+    if reserve.fewest_free < DIP * reserve.free_at_end:
+        left += f", but only {reserve.fewest_free} at the worst moment"
+    if reserve.has_lost_hosts:
+        return f"{left}. Some of its hosts were down or gone by then, so there is no forecast."
+    if reserve.would_last_ms is None:
+        return f"{left}. It ran no more containers at the end than at the beginning."
+    return f"{left}. At its average rate, it would run dry {_roughly(reserve.would_last_ms)} after the split began."
 
 
 def _roughly(ms: int) -> str:
@@ -121,7 +128,7 @@ def _tried(reserve: Reserve, alternative: Alternative) -> str:
         return f"{change} helps: {result}, which is {verdict}."
     why = ""
     if is_range and reserve.pool:
-        why = " A pool keeps its size in a larger range."
+        why = " A pool keeps its size in a larger range: try a larger pool in the plan."
     elif is_range and reserve.free_at_start + reserve.running_at_start >= SHARE_MAX // 2:
         why = f" The share of a host that joins has at most {SHARE_MAX} addresses."
     return f"{change} does not help: {result}.{why}"

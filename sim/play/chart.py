@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from html import escape
 from itertools import accumulate
+from math import ceil
 
 from sim.play import answer
 from sim.play.deployment import CALM
@@ -88,7 +89,7 @@ def _chart(outcome: Outcome, title: str, lines: Mapping[str, Sequence[int]]) -> 
     end_ms = max(1, outcome.samples[-1].at_ms)
     highest = max(max(values) for values in lines.values())
     step = next(step for power in range(40) for digit in (1, 2, 5) if 5 * (step := digit * 10**power) >= highest)
-    top: int = max(1, -(-highest // step)) * step
+    top: int = max(1, ceil(highest / step)) * step
 
     def x(ms: int) -> float:
         return round(LEFT + (RIGHT - LEFT) * min(ms, end_ms) / end_ms, 1)
@@ -101,7 +102,9 @@ def _chart(outcome: Outcome, title: str, lines: Mapping[str, Sequence[int]]) -> 
         left, width = x(phase.from_ms), round(x(phase.until_ms) - x(phase.from_ms), 1)
         yield f'<rect x="{left}" y="{TOP}" width="{width}" height="{BOTTOM - TOP}" fill="#eee" stroke="#fff">'
         yield f"<title>{escape(phase.what)}</title></rect>"
-        label = phase.what if len(phase.what) * LETTER_WIDTH < width else str(number)
+        label = f"{number}. {phase.what}"  # as in the list above the charts
+        if len(label) * LETTER_WIDTH >= width:
+            label = str(number)
         yield f'<text x="{left}" y="{TOP - 7}">{escape(label)}</text>'
     for value in range(0, top + 1, step):
         yield f'<path d="M{LEFT} {y(value)}H{RIGHT}" stroke="#ccc"/>'

@@ -128,6 +128,8 @@ class Host(Client):
 
     def restart(self) -> None:
         """Start the daemon again from its disk. A daemon that runs is killed first."""
+        if self.name in self._site.retired:
+            raise RequestError(f"{self.name} is not in the cluster any more")
         self.crash()
         self._site.world.hosts[self.name].wanted = True
         self._site.world.restart(self.name)

@@ -57,10 +57,14 @@ class Reserve(Struct):
     running_at_start: int = 0
     free_at_start: int = 0
     free_at_end: int = 0
+    fewest_free: int = 0
+    """The lowest of the samples during the split."""
+    has_lost_hosts: bool = False
+    """A host that ran at the start was down or gone at the end, with its free addresses."""
     lasted_ms: int | None = None
     """From the beginning of the split until the side ran dry. None if it did not."""
     would_last_ms: int | None = None
-    """The same at the rate at which containers took addresses. None if the side ran dry, or they took none."""
+    """The same at the rate at which containers took addresses. None if the side ran dry, lost hosts or did not grow."""
     lacked: int = 0
     """With so many more free addresses at the start, all containers would have got one."""
     alternatives: list[Alternative] = []

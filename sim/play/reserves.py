@@ -34,6 +34,7 @@ class ReserveWatch:
         self.reserve = Reserve(name, isolation.hosts, pool, isolation.from_ms, isolation.until_ms)
         self.has_begun = False
         self._has_ended = False
+        self._peers_at_start: set[str] = set()
         self._site = site
         self._containers = containers
         self._users = [host for host in isolation.hosts if deployment.loads[host].pool == pool]
@@ -42,7 +43,10 @@ class ReserveWatch:
 
     def sample(self) -> None:
         """Add a point to the lines of this side."""
-        self.reserve.free.append(self._free())
+        free = self._free()
+        if self.has_begun and not self._has_ended:
+            self.reserve.fewest_free = min(self.reserve.fewest_free, free)
+        self.reserve.free.append(free)
         self.reserve.refused.append(0)
         self.count_refusals()
 
@@ -59,14 +63,17 @@ class ReserveWatch:
         reserve = self.reserve
         reserve.until_ms = self._site.now_ms
         reserve.free_at_end = self._free()
+        reserve.fewest_free = min(reserve.fewest_free, reserve.free_at_end)
+        reserve.has_lost_hosts = not self._peers_at_start <= self._site.running_among(reserve.hosts)
         taken = self._containers.running_on(self._users) - reserve.running_at_start
-        if reserve.lasted_ms is None and taken > 0:
+        if reserve.lasted_ms is None and taken > 0 and not reserve.has_lost_hosts:
             passed_ms = reserve.until_ms - reserve.from_ms
             reserve.would_last_ms = passed_ms + passed_ms * reserve.free_at_end // taken
 
     def _begin(self) -> None:
         self.has_begun = True
-        self.reserve.free_at_start = self._free()
+        self.reserve.free_at_start = self.reserve.fewest_free = self._free()
+        self._peers_at_start = self._site.running_among(self.reserve.hosts)
         self.reserve.running_at_start = self._containers.running_on(self._users)
         self._look()
 

@@ -80,6 +80,8 @@ class Site:
         if keeps_logs:
             world.watch(self.logs)
         self.splits: list[Sides] = []
+        self.retired: set[str] = set()
+        """The hosts that a test has told to leave, or has removed."""
         for name in founders:
             self._launch(name)
         self.perform(founders[0], Prime(TIMEOUT_MS))
@@ -181,6 +183,10 @@ class Site:
         """How many free addresses of a pool the running hosts have for `users`. They need not be users themselves."""
         spans = next(filter(None, (self._issuable(user, pool) for user in self._running(users))), [])
         return sum(peer.space.count(*span) for peer in self._running(hosts) for span in spans)
+
+    def running_among(self, names: Sequence[str]) -> set[str]:
+        """The peers of these hosts that run now."""
+        return {peer.state.me for peer in self._running(names)}
 
     def _issuable(self, peer: Peer, pool: str) -> list[Range]:
         pools = peer.shared.pools

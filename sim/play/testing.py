@@ -66,7 +66,6 @@ class Cluster:
         self._site = Site(roster, names, founding, whole, address_plan, seed, keeps_logs=True)
         self._operator = Operator(self._site, _OwnContainers(), (), inf)
         self._hosts = {name: Host(self._site, name) for name in names}
-        self._retired: set[str] = set()
         self._splits: list[tuple[list[object], Sides]] = []
         """The sides of each split as they were named, and with all their hosts."""
         self._weather: dict[Kind, Event] = {}
@@ -74,7 +73,7 @@ class Cluster:
     @property
     def hosts(self) -> list[Host]:
         """All hosts, group by group, and then those of `join`. Without the hosts of `leave` and `remove`."""
-        return [host for host in self._hosts.values() if host.name not in self._retired]
+        return [host for host in self._hosts.values() if host.name not in self._site.retired]
 
     def __iter__(self) -> Iterator[Host]:
         return iter(self.hosts)
@@ -175,11 +174,11 @@ class Cluster:
         names = self._present(hosts)
         if len(names) == len(self._members()):
             raise RequestError("at least one host must stay")
-        self._retired.update(names)
+        self._site.retired.update(names)
         self._strike(kind, names, wait=wait)
 
     def _members(self) -> list[str]:
-        return [host.name for host in self._site.world.members() if host.name not in self._retired]
+        return [host.name for host in self._site.world.members() if host.name not in self._site.retired]
 
     def _present(self, hosts: Hosts) -> list[str]:
         named = self._site.roster.find(_names(hosts))

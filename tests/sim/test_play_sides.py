@@ -84,7 +84,21 @@ def test_a_side_whose_containers_do_not_grow_gets_no_forecast() -> None:
     outcome = played(STEADY.replace("a = 6, b = 30", "a = 6"))
 
     assert outcome.reserves[1].would_last_ms is None
-    assert "the number of its containers did not grow" in in_words(outcome)
+    assert "It ran no more containers at the end than at the beginning." in in_words(outcome)
+
+
+def test_a_side_that_nearly_ran_dry_says_so() -> None:
+    outcome = with_burst('iprange = "10.32.0.0/26"\nhosts = { a = 1, b = 1 }\nlifetime = "3s"', 25)
+
+    side = outcome.reserves[1]
+    assert f"were left, but only {side.free_at_start - 25} at the worst moment." in in_words(outcome)
+
+
+def test_a_side_that_loses_a_host_gets_no_forecast() -> None:
+    outcome = played(STEADY.replace("}]", '}, { at = "10s", crash = "b-1" }]').replace("b = 30", "b = 3"))
+
+    assert [side.would_last_ms is None for side in outcome.reserves] == [False, True]
+    assert "so there is no forecast" in in_words(outcome)
 
 
 def test_a_side_lasts_through_other_events_and_ends_when_it_is_split_again() -> None:

@@ -316,3 +316,12 @@ def test_what_needs_a_real_host_raises_one_clear_error(method: str) -> None:
         NEED_A_REAL_HOST[method](host, lease)
 
     assert host.release(lease) == [lease]
+
+
+def test_a_removed_host_cannot_be_restarted() -> None:
+    cluster = Cluster(hosts=3)
+    host = cluster["host3"]
+    cluster.remove("host3")
+
+    with pytest.raises(RequestError, match="host3 is not in the cluster any more"):
+        host.restart()
