@@ -64,7 +64,7 @@ def contenders(old: Path, setting: Setting) -> list[Contender]:
     else:
         found.append(Plugged("host-local", host_local(setting.directory, 0), 1))
     compared = {rival for *_, rival in RATIOS}
-    return found + [one for one in setting.etcd(CALLERS) if one.name in compared]
+    return found + [etcd for etcd in setting.etcd(CALLERS) if etcd.name in compared]
 
 
 def main() -> None:
@@ -76,7 +76,8 @@ def main() -> None:
     options = parser.parse_args()
     if options.rounds < 1 or not options.seconds >= 0.1:
         parser.error("it takes at least one round, and turns of at least 0.1 seconds")
-    scale, result = replace(STANDARD, rounds=options.rounds, turn_s=options.seconds), RowResult("")
+    scale = replace(STANDARD, rounds=options.rounds, turn_s=options.seconds)
+    result = RowResult("")
     with (
         source_of(options.commit) as old,
         tempfile.TemporaryDirectory(prefix="ringipam-") as name,
@@ -84,11 +85,11 @@ def main() -> None:
     ):
         measure(Row("against", "", partial(contenders, old)), setting, result)
     rows = {}
-    for verb, figure, one, other in RATIOS:
-        if other in result.figures:
-            ours, theirs = (result.figures[name][verb][figure] for name in (one, other))
+    for verb, figure, contender, rival in RATIOS:
+        if rival in result.figures:
+            ours, theirs = (result.figures[name][verb][figure] for name in (contender, rival))
             ratios = [a / b for a, b in zip(ours, theirs, strict=True)]
-            rows[f"{verb} {figure}: {one} / {other}"] = Spread.of(ours), Spread.of(theirs), Spread.of(ratios)
+            rows[f"{verb} {figure}: {contender} / {rival}"] = Spread.of(ours), Spread.of(theirs), Spread.of(ratios)
     if options.json:
         figures = {
             name: dict(zip(("one", "other", "ratio"), map(asdict, row), strict=True)) for name, row in rows.items()

@@ -45,7 +45,9 @@ class Verdict:
         if self.ratio is None or self.calm is None:
             return "not measured"
         passed = {self.bar.passed(self.ratio.median), self.bar.passed(self.calm)}
-        return "unclear" if self.disturbed or len(passed) == 2 else "reached" if passed == {True} else "not reached"
+        if self.disturbed or len(passed) == 2:
+            return "unclear"
+        return "reached" if passed == {True} else "not reached"
 
 
 def judge(results: Results, scale: Scale) -> list[Verdict]:
@@ -71,7 +73,9 @@ def bars(scale: Scale) -> list[Target]:
 
 
 def _against_the_floor(scale: Scale) -> list[Target]:
-    row, alone, most = "callers", called("in process", 1), called("in process", scale.callers[-1])
+    row = "callers"
+    alone = called("in process", 1)
+    most = called("in process", scale.callers[-1])
     p50, p95, sync_p50, sync_p95 = (
         Point(row, alone, "allocate", figure) for figure in ("p50_ms", "p95_ms", "sync_p50_ms", "sync_p95_ms")
     )
@@ -84,7 +88,8 @@ def _against_the_floor(scale: Scale) -> list[Target]:
 
 def _against_rivals(scale: Scale) -> list[Target]:
     row, crowd = "callers", scale.crowd
-    client, http = Point(row, called("Client", 1), "allocate", "p50_ms"), called("HTTP", crowd)
+    client = Point(row, called("Client", 1), "allocate", "p50_ms")
+    http = called("HTTP", crowd)
     etcd_json = Point(row, called("etcd JSON", 1), "allocate", "p50_ms")
     rate, etcd_rate = (Point(row, name, "allocate", "per_second") for name in (http, called("etcd gRPC (Go)", crowd)))
     weave = Point(row, "weave stand-in, 1 caller", "allocate", "p50_ms")

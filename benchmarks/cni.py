@@ -29,7 +29,9 @@ CALLERS = (1, 8)
 SAMPLES = 1_000
 HOST_LOCAL = hostlocal.program()
 SUBNET = "10.32.0.0/12"
-CHURN_CONTAINERS, CHURN_PER_SECOND, CHURN_LIFETIME = 500, 10.0, 50
+CHURN_CONTAINERS = 500
+CHURN_PER_SECOND = 10.0
+CHURN_LIFETIME = 50
 
 Plugin = dict[str, str]
 
@@ -72,11 +74,11 @@ def launch(tasks: Sequence[Mapping[str, object]]) -> list[Any]:
 
 def measure(plugins: Mapping[str, Plugin], callers: int, samples: int) -> dict[str, Any]:
     """Return the percentiles by plugin and verb."""
-    each = max(2, samples // callers)
-    tasks = [{"do": "in_turns", "plugins": plugins, "caller": f"c{one}", "samples": each} for one in range(callers)]
+    task = {"do": "in_turns", "plugins": plugins, "samples": max(2, samples // callers)}
+    tasks = [{**task, "caller": f"c{number}"} for number in range(callers)]
     found = launch(tasks)
     return {
-        name: {verb: percentiles([ms for one in found for ms in one[name][verb]]) for verb in ("ADD", "DEL")}
+        name: {verb: percentiles([ms for caller in found for ms in caller[name][verb]]) for verb in ("ADD", "DEL")}
         for name in plugins
     }
 
@@ -127,21 +129,23 @@ def churned(directory: Path) -> dict[str, Any]:
         first.prime()
         load = {"containers": CHURN_CONTAINERS, "per_second": CHURN_PER_SECOND, "lifetime": CHURN_LIFETIME}
         plugins = [ringipam(directory / host) for host in ("h1", "h2")]
-        tasks = [{"do": "churn", "plugin": one, "caller": f"h{n}", **load} for n, one in enumerate(plugins, 1)]
+        tasks = [{"do": "churn", "plugin": plugin, "caller": f"h{n}", **load} for n, plugin in enumerate(plugins, 1)]
         found = launch(tasks)
         left = len(first.leases()) + len(second.leases())
     return {
         **load,
         **{verb: percentiles([ms for host in found for ms in host[verb]]) for verb in ("ADD", "DEL")},
-        "held_twice": doubles([tuple(one) for host in found for one in host["held"]]),
+        "held_twice": doubles([tuple(tenure) for host in found for tenure in host["held"]]),
         "left": left,
     }
 
 
 def doubles(held: Sequence[tuple[str, float, float]]) -> int:
     """Return how often an address was issued while another container still had it."""
-    in_order = sorted(held)
-    return sum(one[0] == next_[0] and next_[1] < one[2] for one, next_ in pairwise(in_order))
+    return sum(
+        address == next_address and next_begin < end
+        for (address, _, end), (next_address, next_begin, _) in pairwise(sorted(held))
+    )
 
 
 def main() -> None:

@@ -96,7 +96,8 @@ def main() -> None:
     else:
         print(f"Python {PYTHON}\n\n| request | total | ringipam | by package |\n|---|---|---|---|")
         for name, row in rows.items():
-            packages = ", ".join(f"{one.removeprefix('ringipam.')} {count}" for one, count in list(row.items())[2:])
+            counts = list(row.items())[2:]
+            packages = ", ".join(f"{package.removeprefix('ringipam.')} {count}" for package, count in counts)
             print(f"| {name} | {row['total']} | {row['own']} | {packages} |")
 
 

@@ -139,7 +139,8 @@ async def in_process(config: Any, instructions: Instructions) -> None:
         for number in range(WARM_UP):
             await node.allocate(holder("warm", number))
         for verb, id_, address in steps(VERBS):
-            method, arguments = getattr(node, verb), (id_, address) if verb == "claim" else (id_,)
+            method = getattr(node, verb)
+            arguments = (id_, address) if verb == "claim" else (id_,)
             instructions.begin()
             await method(*arguments)
             instructions.end(verb)

@@ -78,8 +78,8 @@ def fill(socket: Path, leases: int) -> None:
         async with AsyncClient(socket) as client, trio.open_nursery() as nursery:
 
             async def worker(number: int) -> None:
-                for one in range(number, leases, 32):
-                    await client.allocate(f"fill-{one}")
+                for index in range(number, leases, 32):
+                    await client.allocate(f"fill-{index}")
 
             for number in range(32):
                 nursery.start_soon(worker, number)

@@ -134,8 +134,8 @@ class Pair:
                 messages += 1
                 payload_bytes += len(payload)
             waiting += self._step(1 - sender, Received(self._link, decode(payload)))
-        one, other = self.peers[:2]
-        assert one.ring == other.ring, "they agree"
+        first, second = self.peers[:2]
+        assert first.ring == second.ring, "they agree"
         for index in (0, 1):
             self._step(index, LinkDown(self._link, "done"))
         return Exchange(name, messages, payload_bytes)
@@ -166,7 +166,12 @@ class Pair:
             payload = encode(effect.message)
             if isinstance(effect.message, Envelope) and isinstance(effect.message.body, NEWS):
                 said[effect.link].append(len(payload))
-            receiver = (1 if effect.link == SECOND else 2) if sender == 0 else 0
+            if sender != 0:
+                receiver = 0
+            elif effect.link == SECOND:
+                receiver = 1
+            else:
+                receiver = 2
             waiting += self._step(receiver, Received(effect.link, decode(payload)))
         return said
 
@@ -260,7 +265,8 @@ def timed(name: str, prepare: Callable[[], Callable[[], object]]) -> Timing:
 def timings() -> list[Timing]:
     rng = Rng(2)
     held, others = (sorted(tokens(TOKENS, rng).items()) for _ in range(2))
-    whole, other = (tuple(Ring.from_tokens(ALL_ADDRESSES, each).segments()) for each in (held, others))
+    whole = tuple(Ring.from_tokens(ALL_ADDRESSES, held).segments())
+    other = tuple(Ring.from_tokens(ALL_ADDRESSES, others).segments())
 
     def delta(count: int) -> Callable[[], object]:
         ring = Ring.from_tokens(ALL_ADDRESSES, held)
@@ -295,7 +301,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = parser.parse_args(arguments)
     said, took = exchanges(), timings()
     if options.json:
-        print(json.dumps({"exchanges": [asdict(each) for each in said], "timings": [asdict(each) for each in took]}))
+        figures = {"exchanges": [asdict(exchange) for exchange in said], "timings": [asdict(timing) for timing in took]}
+        print(json.dumps(figures))
         return
     print(f"{'until two peers agree':52} {'messages':>9} {'payload':>10}")
     for exchange in said:

@@ -187,11 +187,11 @@ def rest(sites: Sequence[Site], seconds: float) -> list[Rest]:
     found_: list[Rest] = []
     for site, then in zip(sites, before, strict=True):
         spent = site.spent(then)
-        shares = [each.cpu_s / each.at_s * 100 for each in spent]
+        shares = [counters.cpu_s / counters.at_s * 100 for counters in spent]
         found_.append(
             Rest(
-                fmean(each.packets / each.at_s for each in spent),
-                fmean(each.bytes / each.at_s for each in spent),
+                fmean(counters.packets / counters.at_s for counters in spent),
+                fmean(counters.bytes / counters.at_s for counters in spent),
                 fmean(shares),
                 max(shares),
                 fmean(resident_bytes(pid(host)) for host in site.hosts) / MIB,
@@ -214,9 +214,9 @@ def changes(sites: Sequence[Site], at_rest: Sequence[Rest], count: int) -> list[
         spent = site.spent(then)
         made.append(
             Change(
-                fmean(each.packets - quiet.packets_s * each.at_s for each in spent) / count,
-                fmean(each.bytes - quiet.bytes_s * each.at_s for each in spent) / count,
-                fmean(each.cpu_s - quiet.cpu_percent / 100 * each.at_s for each in spent) / count * 1e3,
+                fmean(counters.packets - quiet.packets_s * counters.at_s for counters in spent) / count,
+                fmean(counters.bytes - quiet.bytes_s * counters.at_s for counters in spent) / count,
+                fmean(counters.cpu_s - quiet.cpu_percent / 100 * counters.at_s for counters in spent) / count * 1e3,
             )
         )
         site.check_that_all_agree()
@@ -256,7 +256,7 @@ def join(site: Site, at_rest: Rest) -> Newcomer:
     whole_s = time.monotonic() - begin
     used_s = cpu_s(pid(host))
     sent_bytes, _, received_bytes, _ = interface(pid(host))
-    others = sum(each.cpu_s - at_rest.cpu_percent / 100 * each.at_s for each in site.spent(before))
+    others = sum(counters.cpu_s - at_rest.cpu_percent / 100 * counters.at_s for counters in site.spent(before))
     status, text = host.http("POST", "/v1/leases", json.dumps({"id": "first", "timeout_s": WAIT_S}))
     assert status == 201, text
     return Newcomer(answers_s, whole_s, time.monotonic() - begin, received_bytes, sent_bytes, used_s, others)
@@ -369,7 +369,7 @@ def many(directory: Path, hosts: int, seconds: float, count: int, routes: str) -
 def sized(directory: Path, tokens: Sequence[int], seconds: float, count: int, routes: str) -> list[Measured]:
     """Measure rings of a few hosts that differ in their number of tokens."""
     with ExitStack() as stack:
-        sites = [Site(directory / str(number), SIZED_HOSTS, each, routes, stack) for number, each in enumerate(tokens)]
+        sites = [Site(directory / str(number), SIZED_HOSTS, size, routes, stack) for number, size in enumerate(tokens)]
         return measured(sites, seconds, count, joined=True)
 
 

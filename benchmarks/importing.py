@@ -68,7 +68,8 @@ def cpu_s(pid: int | None = None) -> float:
 
 
 def write_table(directory: Path, options: argparse.Namespace) -> Path:
-    path, table = directory / f"table.{options.format}", list(rows(options.rows, options.machines))
+    path = directory / f"table.{options.format}"
+    table = list(rows(options.rows, options.machines))
     if options.format == "xlsx":
         write_xlsx(str(path), table)
     else:

@@ -36,7 +36,9 @@ def measure(directory: Path, leases: int) -> dict[str, float]:
         first.http("PUT", "/v1/plan", json.dumps({"plan": {"pool": {"pods": {"cidr": "10.1.0.0/16"}}}}))
         for host in lab.hosts:
             list(pool.map(host.allocate, (f"{host.name}-{number}" for number in range(leases // 3))))
-        busy, times, stopped = lab.hosts[1], list[float](), threading.Event()
+        busy = lab.hosts[1]
+        times: list[float] = []
+        stopped = threading.Event()
         quiet = quantiles([timed(busy, f"before-{number}") for number in range(2_000)], n=20)[-1]
 
         def go_on() -> None:

@@ -155,11 +155,12 @@ def measure(contenders: Mapping[str, Contender], requests: int) -> dict[str, Fig
 
 
 def ratios_of(figures: Mapping[str, Figures]) -> dict[str, Figures]:
-    return {
-        f"{one} / {other}": {key: round(figures[one][key] / value, 3) for key, value in figures[other].items()}
-        for one, other in RATIOS
-        if other in figures
-    }
+    ratios: dict[str, Figures] = {}
+    for contender, rival in RATIOS:
+        if rival in figures:
+            ours, theirs = figures[contender], figures[rival]
+            ratios[f"{contender} / {rival}"] = {key: round(ours[key] / value, 3) for key, value in theirs.items()}
+    return ratios
 
 
 def main() -> None:

@@ -30,7 +30,9 @@ from benchmarks.commits import source_of
 from benchmarks.figures import Spread, shown
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 
-NEAR, FAR, PORT = "10.32.1.2", "10.32.2.2", 7007
+NEAR = "10.32.1.2"
+FAR = "10.32.2.2"
+PORT = 7007
 BURST = 50
 HOSTS_MAX = 10_000
 WIRING = """

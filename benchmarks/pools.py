@@ -36,8 +36,12 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
 from lab import Host, assert_no_address_twice, run
 from tunnelling import TunnelHost, tunnel_lab
 
-APART_S, ASK_S, SETTLE_S = 0.1, 0.05, 12.0
-"""The time between two containers, between two requests of the bystander, and for the hosts to finish their start."""
+APART_S = 0.1
+"""The time between two containers."""
+ASK_S = 0.05
+"""The time between two requests of the bystander."""
+SETTLE_S = 12.0
+"""The time for the hosts to finish their start."""
 POOLS_MAX = 128
 
 
@@ -125,13 +129,13 @@ def measure(commit: str | None, hosts: int, pools: int, options: Sequence[str], 
 def table(columns: dict[str, Measured]) -> list[str]:
     """The figures of the first column are the measure for the others."""
     lines = [f"| | {' | '.join(columns)} |", "|---" * (1 + len(columns)) + "|"]
-    for one in fields(Measured):
-        first, *others = values = [getattr(measured, one.name) for measured in columns.values()]
+    for metric in fields(Measured):
+        first, *others = values = [getattr(measured, metric.name) for measured in columns.values()]
         if isinstance(first, int):
             cells = [f"{value:,}" for value in values]
         else:
             cells = [shown(first), *(f"{shown(value)} ({value / first:.1f} ×)" for value in others)]
-        lines.append(f"| {one.metadata['title']} | {' | '.join(cells)} |")
+        lines.append(f"| {metric.metadata['title']} | {' | '.join(cells)} |")
     return lines
 
 

@@ -75,5 +75,5 @@ def _cell(name: str, values: list[float]) -> str:
 def _quotient(held: dict[str, list[float]]) -> str:
     """Return the median of each turn's p50 divided by the p50 of the plain syncs just before it."""
     pairs = zip(held.get("p50_ms", []), held.get("sync_p50_ms", []), strict=False)
-    quotients = [one / sync for one, sync in pairs]
+    quotients = [p50 / sync for p50, sync in pairs]
     return shown(Spread.of(quotients).median) if quotients else ""

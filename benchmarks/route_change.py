@@ -38,7 +38,10 @@ from support.following import Follower
 from support.solo import Solo
 
 RANGE = parse_cidr("10.32.0.0/12")
-HOSTS, CHANGES, BLOCK, RUMOUR_MAX = 30, 51, 64, 200
+HOSTS = 30
+CHANGES = 51
+BLOCK = 64
+RUMOUR_MAX = 200
 LOOPBACK = 1
 
 
@@ -62,7 +65,9 @@ async def instructions(function: Callable[[], Awaitable[None]]) -> int:
 
 
 async def measure(netlink: Netlink, ranges: int) -> dict[str, int]:
-    chance, numbers, solo = random.Random(ranges), count(2), Solo(str(RANGE))
+    chance = random.Random(ranges)
+    numbers = count(2)
+    solo = Solo(str(RANGE))
     peers = [f"h{number}.{number:012x}" for number in range(1, HOSTS + 1)]
     solo.link(peers[0])
     members = tuple(Member(peer, f"{peer}:1", 9, Health.ALIVE, ()) for peer in peers)
@@ -110,9 +115,9 @@ def main() -> None:
         print(json.dumps(found, indent=1))
         return
     print("| ranges | routes | instructions of a change | the most | ratio |\n|---|---|---|---|---|")
-    for one in found:
-        cells = " | ".join(f"{value:,}" for value in one.values())
-        print(f"| {cells} | {one['instructions'] / found[0]['instructions']:.2f} |")
+    for row in found:
+        cells = " | ".join(f"{value:,}" for value in row.values())
+        print(f"| {cells} | {row['instructions'] / found[0]['instructions']:.2f} |")
 
 
 if __name__ == "__main__":

@@ -426,7 +426,7 @@ def main() -> int:
         try:
             trio.run(soak.run, arguments.minutes * 60)
         except* BrokenError as found:
-            broken = "; ".join(str(one) for one in found.exceptions)
+            broken = "; ".join(str(error) for error in found.exceptions)
         finally:
             for station in stations:
                 if station.process is not None and station.process.poll() is None:

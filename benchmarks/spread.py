@@ -145,7 +145,9 @@ class Spread:
 
     def _change(self, number: int, changes: int) -> tuple[Counts, int]:
         """Claim an address on a host that is linked to its owner. Returns the traffic and how long it lasted."""
-        world, found, arrivals = self.world, self.found, self._arrivals
+        world = self.world
+        found = self.found
+        arrivals = self._arrivals
         names = list(world.hosts)
         owner = names[number * min(found.peers, found.tokens) // changes]
         host = world.hosts[owner].settings.dial[number].partition(":")[0]
@@ -170,7 +172,7 @@ class Spread:
         times = sorted(self._arrivals.at_ms.values())
         round_ms = next(iter(self.world.hosts.values())).settings.rumour_ms
         at = [times[min(len(times) - 1, len(times) * share // 100)] for share in (50, 99, 100)]
-        return SpreadTimes(*((each - times[0]) / round_ms for each in at))
+        return SpreadTimes(*((time_ms - times[0]) / round_ms for time_ms in at))
 
     def _note(self, counted: Sequence[tuple[Counts, int]]) -> None:
         """Record what the changes cost, less the traffic that would have occurred at rest."""

@@ -37,7 +37,8 @@ def upgrade(machine: Machine, package: str) -> float:
             finished = apt.done()
             with suppress(RingIpamError), Client(machine.path(SOCKET)) as client:
                 client.allocate("caller")
-                longest_s, last = max(longest_s, time.monotonic() - last), time.monotonic()
+                longest_s = max(longest_s, time.monotonic() - last)
+                last = time.monotonic()
                 client.release("caller")
                 if finished:
                     apt.result()
@@ -52,15 +53,16 @@ def measure(directory: Path, base: Path | None, rounds: int, leases: int) -> lis
         add_packages(base, "systemd")
     package = deb.build(wheels.build(this_architecture(), directory), this_architecture(), directory)
     with booted(base.absolute(), directory) as machine:
-        older, newer = machine.receive(package), machine.receive(next_release(package, directory))
+        older = machine.receive(package)
+        newer = machine.receive(next_release(package, directory))
         progress(f"installing the package, and allocating {leases} addresses")
         machine.run(f"apt-get install -y {older}; ringipam setup --yes --iprange 10.32.0.0/12")
         with Client(machine.path(SOCKET)) as client:
             before = [[client.allocate(f"c{number}")] for number in range(leases)]
         pauses_s = []
-        for one in islice(cycle((newer, older)), rounds):
-            progress(f"installing {one}")
-            pauses_s.append(round(upgrade(machine, one), 2))
+        for release in islice(cycle((newer, older)), rounds):
+            progress(f"installing {release}")
+            pauses_s.append(round(upgrade(machine, release), 2))
         with Client(machine.path(SOCKET)) as client:
             if [client.lookup(f"c{number}") for number in range(leases)] != before:
                 raise RuntimeError("the addresses have changed")

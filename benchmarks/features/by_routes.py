@@ -83,12 +83,12 @@ def together(lab: Lab, number: int) -> tuple[int, list[float]]:
     callers = [(host, f"c{number}-{caller}") for host in lab.hosts for caller in range(EACH)]
     barrier = Barrier(len(callers))
 
-    def one(caller: tuple[Host, str]) -> tuple[str, float]:
+    def allocate_with_the_others(caller: tuple[Host, str]) -> tuple[str, float]:
         barrier.wait()
         return allocate(*caller, pool="edge")
 
     with ThreadPoolExecutor(len(callers)) as pool:
-        found = list(pool.map(one, callers))
+        found = list(pool.map(allocate_with_the_others, callers))
         list(pool.map(lambda caller: caller[0].http("DELETE", f"/v1/leases/{caller[1]}"), callers))
     return len(found) - len({address for address, _ in found}), [seconds for _, seconds in found]
 

@@ -148,7 +148,8 @@ def main() -> None:
     if not (0 < options.names <= 8_000 and options.seconds > 0) or os.geteuid():
         parser.error("it takes root, 1 to 8000 names, and some time")
     found: dict[str, Figures] = {}
-    for commit in None, *filter(None, [options.against]):
+    commits = [None, options.against] if options.against else [None]
+    for commit in commits:
         with (
             source_of(commit) as source,
             chdir(source),  # the daemon runs the package in its working directory

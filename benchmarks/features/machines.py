@@ -48,7 +48,8 @@ def launch(lab: Lab) -> Host:
     for host in lab.hosts:
         with inside(host.namespace, Netlink) as netlink:
             add_address(netlink, "br0", f"10.41.255.{host.number}/16")
-        host.launch(*(("--dhcp", "own") if host.number <= 2 else ()), *lab.peers_of(host), wait=False)
+        dhcp = ["--dhcp", "own"] if host.number <= 2 else []
+        host.launch(*dhcp, *lab.peers_of(host), wait=False)
     for host in lab.hosts:
         until(f"{host.name} answers", host.answers, 60)
     asked = lab.hosts[-1]
@@ -97,7 +98,8 @@ def measure(hosts: int, machines: int, tries: int) -> Iterator[tuple[str, float,
         for number in range(tries):
             client.add_machine(f"next{number}", "02:01:" + number.to_bytes(4, "big").hex(":"))
             timed("machine, in a row", partial(client.machine_address, f"next{number}", "metal"))
-        where = f"{hosts} host{'s' * (hosts > 1)}, {machines} machines"
+        noun = "hosts" if hosts > 1 else "host"
+        where = f"{hosts} {noun}, {machines} machines"
         yield f"{where}: right address on the first try, of {tries}", right, None
         for who, found in took_ms.items():
             cuts = quantiles(found, n=20)
@@ -115,7 +117,7 @@ def main() -> None:
     parser.add_argument("--tries", type=int, default=200)
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
-    figures = [one for hosts in (1, 3) for one in measure(hosts, options.machines, options.tries)]
+    figures = [figure for hosts in (1, 3) for figure in measure(hosts, options.machines, options.tries)]
     if options.json:
         print(json.dumps({"machine": machine(), "figures": {name: value for name, value, _ in figures}}))
         return

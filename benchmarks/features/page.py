@@ -16,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from functools import cache
-from itertools import pairwise
+from itertools import pairwise, product
 from pathlib import Path
 from random import Random
 from statistics import median
@@ -40,7 +40,10 @@ from ringipam.features.page.requests import ShowHosts, ShowMap
 from ringipam.model.address import parse_cidr
 from sim.world.cluster import World
 
-FIRST_VIEW_BAR_MS, FIRST_VIEW_BAR_KB, CORE_BAR, CUT_BAR_S = 300.0, 200.0, 1.0, 3.0
+FIRST_VIEW_BAR_MS = 300.0
+FIRST_VIEW_BAR_KB = 200.0
+CORE_BAR = 1.0
+CUT_BAR_S = 3.0
 SIMULATED_RANGE = "10.32.0.0/14"
 VIEWS: dict[str, Verb] = {
     "/v1/hosts": ShowHosts(),
@@ -146,7 +149,7 @@ def simulate(hosts: int, leases: int) -> World:
     for start, end in pairwise([0, 1, *range(hosts, leases, 5_000), leases]):
         requests = [world.ask(wanted[at], Allocate(f"c{at}", None, 30_000)) for at in range(start, end)]
         world.run_until(lambda: not world.open_requests, 31_000, 100)
-        if refused := [one.answer for one in requests if not isinstance(one.answer, Leased)]:
+        if refused := [request.answer for request in requests if not isinstance(request.answer, Leased)]:
             raise SystemExit(f"a simulated host has made no lease: {refused[0]}")
     world.run_for(12_000)
     return world
@@ -173,8 +176,9 @@ def large(page: Page, hosts: int, leases: int, repetitions: int) -> Iterator[Fig
     if os.environ.get("RINGIPAM_SCREENSHOTS"):
         names = list(world.hosts)
         rack = names[hosts // 2 :][: hosts // 8]
-        for one, other in ((one, other) for one in rack for other in names if other not in rack):
-            world.cut(one, other)
+        outside = [name for name in names if name not in rack]
+        for in_rack, elsewhere in product(rack, outside):
+            world.cut(in_rack, elsewhere)
         world.run_for(25_000)
         answer.cache_clear()
         page.reload()
@@ -220,7 +224,9 @@ def main(arguments: Sequence[str] | None = None) -> None:
     print(", ".join(f"{name} {value}" for name, value in before.items()))
     print("\n| | measured | bar | |\n|---|---|---|---|")
     for name, value, bar in measure(options):
-        verdict = "|" if bar is None else f"≤ {bar:g} | {'reached' if value <= bar else 'not reached'}"
+        verdict = "|"
+        if bar is not None:
+            verdict = f"≤ {bar:g} | {'reached' if value <= bar else 'not reached'}"
         print(f"| {name} | {value:.2f} | {verdict} |", flush=True)
 
 

@@ -34,7 +34,9 @@ from daemons import until
 from lab import entering, run
 from tunnelling import Container, TunnelHost, await_all_pairs, await_tunnels, found_ring, start_container, tunnel_lab
 
-DIRECT, OURS, BY_HAND = "direct routes", "tunnels", "WireGuard by hand"
+DIRECT = "direct routes"
+OURS = "tunnels"
+BY_HAND = "WireGuard by hand"
 BAR = 0.9
 """Target: the throughput of our tunnels, relative to the link that is made by hand."""
 PINGS = 200
@@ -59,7 +61,8 @@ def link_by_hand(hosts: Sequence[TunnelHost], backend: str, mtu: int) -> list[Co
         host.run(f"ip address add {gateway}/24 dev veth0")
         run(*entering(containers[-1].namespace), "ip", "route", "add", "default", "via", gateway)
     for host, other in zip(hosts, reversed(hosts), strict=True):
-        key, subnet = run(*other.apart, "wg", "show", "wg0", "public-key").strip(), f"10.32.{other.number}.0/24"
+        key = run(*other.apart, "wg", "show", "wg0", "public-key").strip()
+        subnet = f"10.32.{other.number}.0/24"
         run(*host.apart, "wg", "set", "wg0", "peer", key, "endpoint", f"{other.address}:51820", "allowed-ips", subnet)
         host.run(f"ip route add {subnet} dev wg0")
     return containers
@@ -93,7 +96,9 @@ def _three(directory: Path) -> Iterator[Path]:
 
 
 def measure(sender: Container, receiver: Container, seconds: int) -> Sample:
-    address, there, here = receiver.addresses[0], entering(receiver.namespace), entering(sender.namespace)
+    address = receiver.addresses[0]
+    there = entering(receiver.namespace)
+    here = entering(sender.namespace)
     with subprocess.Popen([*there, "iperf3", "--server", "--one-off"], stdout=subprocess.DEVNULL) as server:
         try:
             until("iperf3 listens", lambda: run(*there, "ss", "-Hltn", "sport", "5201"))
@@ -132,7 +137,8 @@ def main() -> None:
         return
     for name, sample in figures.items():
         print(f"{name:<20} {sample.mbit_s:>8,.0f} Mbit/s {sample.round_trip_ms:>8.3f} ms")
-    spread, verdict = f"{min(ratios):.2f} to {max(ratios):.2f}", "reached" if ratio >= BAR else "not reached"
+    spread = f"{min(ratios):.2f} to {max(ratios):.2f}"
+    verdict = "reached" if ratio >= BAR else "not reached"
     print(f"{OURS} ÷ {BY_HAND}, with {backend}: {ratio:.2f} (rounds: {spread}); the bar of {BAR} is {verdict}")
 
 

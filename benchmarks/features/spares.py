@@ -36,8 +36,12 @@ from ringipam.model.address import address_text, parse_subnet
 NETWORKS = {"IPv4": ("10.50.0.0/20", "10.50.15.1", "10.50.15.2"), "IPv6": ("fd50::/116", "fd50::f01", "fd50::f02")}
 """The network, and the addresses of the host and the client."""
 POOLS = {"IPv4": "10.50.0.0/21", "IPv6": "fd50::/117"}
-REPLACED_BAR_S, REACHED_BAR_MS, IDLE_BAR = 2.0, 100.0, 1.0
-"""Targets: until a replacement stands by, until a client reaches it, and the use of a core in percent at rest."""
+REPLACED_BAR_S = 2.0
+"""Target: the time until a replacement stands by."""
+REACHED_BAR_MS = 100.0
+"""Target: the time until a client reaches the replacement."""
+IDLE_BAR = 1.0
+"""Target: the use of a core at rest, in percent."""
 REST_S = 20.0
 STALE_MAC = "02:00:00:00:00:99"
 
@@ -65,7 +69,7 @@ class Site:
         until(f"{count} stand by", lambda: len(self.ready()) == count, 300)
 
     def ready(self) -> set[str]:
-        return {one["address"] for one in self.host.view("addresses")["addresses"] if one["state"] == "standby"}
+        return {spare["address"] for spare in self.host.view("addresses")["addresses"] if spare["state"] == "standby"}
 
     def replacement(self) -> tuple[float, float]:
         """Bind the only ready address. Return when another one stood by, in s, and when a client reached it, in ms."""
@@ -90,10 +94,11 @@ class Site:
 
     def _mislead_client(self) -> None:
         """Make the client believe that another machine has each address that could come next."""
-        taken = {one["address"] for one in self.host.view("addresses")["addresses"]}
+        taken = {spare["address"] for spare in self.host.view("addresses")["addresses"]}
         first = parse_subnet(POOLS[self.family]).start
         coming = [address_text(first + number) for number in range(1, 200)]
-        lines = [f"neighbour replace {one} lladdr {STALE_MAC} dev br0 nud stale" for one in coming if one not in taken]
+        free = [address for address in coming if address not in taken]
+        lines = [f"neighbour replace {address} lladdr {STALE_MAC} dev br0 nud stale" for address in free]
         run(*entering(self.lab.switch), "ip", "-batch", "-", input_text="\n".join(lines))
 
     def use_of_a_core(self) -> float:
@@ -120,7 +125,7 @@ def measure(repetitions: int, addresses: int) -> Iterator[tuple[str, float, floa
                 (0, "another address stands by, s", REPLACED_BAR_S),
                 (1, "a client reaches it, ms", REACHED_BAR_MS),
             ):
-                values = [one[at] for one in found]
+                values = [replacement[at] for replacement in found]
                 yield f"{family}: {name} (median)", median(values), bar
                 yield f"{family}: {name} (most)", max(values), bar
     with tempfile.TemporaryDirectory() as directory, Lab(Path(directory), 1, NETWORKS["IPv4"][0]) as lab:
@@ -147,11 +152,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     before = machine()
     found = list(measure(options.repetitions, options.addresses))
     if options.json:
-        print(
-            json.dumps(
-                {"machine": before, "found": [{"name": one, "value": two, "bar": bar} for one, two, bar in found]}
-            )
-        )
+        figures = [{"name": name, "value": value, "bar": bar} for name, value, bar in found]
+        print(json.dumps({"machine": before, "found": figures}))
         return
     print(
         f"{', '.join(f'{name} {value}' for name, value in before.items())}\n\n| | measured | bar | |\n|---|---|---|---|"

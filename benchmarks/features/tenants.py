@@ -21,7 +21,9 @@ from benchmarks.counting import RANGE, SAMPLES, WARM_UP, Idle, Instructions, exc
 
 TOKENS, TENANTS = 1_000, 100
 FILE_TOKEN = "a-token-of-the-benchmark"
-OF_TENANT, OF_FILE, OF_FILE_IN_POOL = "tenant's token", "token file", "token file, naming a pool"
+OF_TENANT = "tenant's token"
+OF_FILE = "token file"
+OF_FILE_IN_POOL = "token file, naming a pool"
 COUNT = "count"
 """The first argument of the process that counts."""
 

@@ -40,7 +40,9 @@ from ringipam.model.plan import TAKEOVER_S
 
 REPETITIONS = 20
 LABS = 4
-MAJORITY, AVAILABLE, KEEPALIVED = "ringipam", "ringipam, mode `available`", "keepalived"
+MAJORITY = "ringipam"
+AVAILABLE = "ringipam, mode `available`"
+KEEPALIVED = "keepalived"
 ADDRESSES = {MAJORITY: "192.168.77.100", AVAILABLE: "192.168.77.101", KEEPALIVED: "192.168.77.102"}
 GROUPS = {"web": MAJORITY, "free": AVAILABLE}
 WAIT_S = 90.0
@@ -176,7 +178,8 @@ class Site:
 
     def _found(self, event: str, since_s: float) -> Iterator[Found]:
         for contender, address in ADDRESSES.items():
-            silent_s, twice_s = self._clients.silence_s(address, since_s), self._clients.twice_s(address, since_s)
+            silent_s = self._clients.silence_s(address, since_s)
+            twice_s = self._clients.twice_s(address, since_s)
             yield Found(event, contender, round(silent_s, 3), round(twice_s, 3))
 
     def kill(self) -> None:
@@ -254,7 +257,7 @@ def repeat(lab: int, repetitions: int, takeover_s: float) -> list[Found]:
             for event in EVENTS:
                 new = list(site.measure(event))
                 found += new
-                figures = ", ".join(f"{one.contender} {one.silent_s:.2f} s" for one in new)
+                figures = ", ".join(f"{outcome.contender} {outcome.silent_s:.2f} s" for outcome in new)
                 say(f"lab {lab}, {number + 1} of {repetitions}, {event}: {figures}")
     return found
 
@@ -278,27 +281,28 @@ def _table(title: str, found: Sequence[Found], cell: Callable[[Sequence[Found]],
     yield f"| {title} | {' | '.join(ADDRESSES)} |"
     yield "|---" * (1 + len(ADDRESSES)) + "|"
     for event in EVENTS:
-        these = [[one for one in found if (one.event, one.contender) == (event, name)] for name in ADDRESSES]
-        yield f"| {event} | {' | '.join(map(cell, these))} |"
+        of_event = [outcome for outcome in found if outcome.event == event]
+        by_contender = [[outcome for outcome in of_event if outcome.contender == name] for name in ADDRESSES]
+        yield f"| {event} | {' | '.join(map(cell, by_contender))} |"
 
 
 def _silence(found: Sequence[Found]) -> str:
-    times = [one.silent_s for one in found]
+    times = [outcome.silent_s for outcome in found]
     return f"{median(times):.1f}, {max(times):.1f} s"
 
 
 def _twice(found: Sequence[Found]) -> str:
-    times = [one.twice_s for one in found if one.twice_s]
+    times = [outcome.twice_s for outcome in found if outcome.twice_s]
     return f"{len(times)} of {len(found)}, {max(times):.1f} s" if times else "never"
 
 
 def verdicts(found: Sequence[Found]) -> Iterator[tuple[str, float, float]]:
     """Return the name, measured value and limit of each target."""
-    ours = [one for one in found if one.contender == MAJORITY]
-    failures = max(one.silent_s for one in ours if one.event != MOVE)
+    ours = [outcome for outcome in found if outcome.contender == MAJORITY]
+    failures = max(outcome.silent_s for outcome in ours if outcome.event != MOVE)
     yield "longest time without an answer after a failure, s", failures, FAILURE_BAR_S
-    yield "the same in a planned move", max(one.silent_s for one in ours if one.event == MOVE), MOVE_BAR_S
-    yield "two hosts answer, s", sum(one.twice_s for one in ours), 0.0
+    yield "the same in a planned move", max(outcome.silent_s for outcome in ours if outcome.event == MOVE), MOVE_BAR_S
+    yield "two hosts answer, s", sum(outcome.twice_s for outcome in ours), 0.0
 
 
 def say(what: str) -> None:
@@ -323,11 +327,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
     before, labs = machine(), min(options.labs, options.repetitions)
     shares = [len(range(lab, options.repetitions, labs)) for lab in range(labs)]
     with ProcessPoolExecutor(labs) as pool:
-        found = [
-            one for share in pool.map(repeat, range(1, labs + 1), shares, [options.takeover] * labs) for one in share
-        ]
+        by_lab = pool.map(repeat, range(1, labs + 1), shares, [options.takeover] * labs)
+        found = [outcome for outcomes in by_lab for outcome in outcomes]
     if options.json:
-        print(json.dumps({"machine": before, "found": [asdict(one) for one in found]}))
+        print(json.dumps({"machine": before, "found": [asdict(outcome) for outcome in found]}))
         return
     print(f"{', '.join(f'{name} {value}' for name, value in before.items())}\n")
     print("\n".join(lines(found)))

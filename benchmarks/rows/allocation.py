@@ -30,7 +30,9 @@ def by_callers(setting: Setting) -> list[Contender]:
 
 def by_leases(setting: Setting) -> list[Contender]:
     """Measure the same work with more and more leases."""
-    alone, crowd, most = 1, setting.scale.crowd, setting.scale.callers[-1]
+    alone = 1
+    crowd = setting.scale.crowd
+    most = setting.scale.callers[-1]
     found = floor(setting)
     for leases in setting.scale.sizes:
         daemon = setting.daemon(fresh(leases))

@@ -54,16 +54,16 @@ def of_fragments(found: Sequence[fragments.Found], begun: fragments.Start) -> li
         "| CPU µs | " + " | ".join(names) + " | load, s | bytes a lease | full collection, ms |",
         "|---" * (4 + len(names)) + "|",
     ]
-    for each in found:
-        cells = [shown(each.cpu_us[name]) if name in each.cpu_us else "–" for name in names]
-        weight = f"{each.bytes_each:,.0f}" if each.bytes_each is not None else "–"
+    for ring in found:
+        cells = [shown(ring.cpu_us[name]) if name in ring.cpu_us else "–" for name in names]
+        weight = f"{ring.bytes_each:,.0f}" if ring.bytes_each is not None else "–"
         lines.append(
-            f"| {each.iprange}, {each.fragments:,} | {' | '.join(cells)} | {shown(each.load_s)} | {weight} |"
-            f" {shown(each.collection_ms)} |"
+            f"| {ring.iprange}, {ring.fragments:,} | {' | '.join(cells)} | {shown(ring.load_s)} | {weight} |"
+            f" {shown(ring.collection_ms)} |"
         )
     lines += ["", "| | measured | bar | |", "|---|---|---|---|"]
-    for iprange in dict.fromkeys(each.iprange for each in found):
-        none, few, *_, most = (each for each in found if each.iprange == iprange)
+    for iprange in dict.fromkeys(ring.iprange for ring in found):
+        none, few, *_, most = (ring for ring in found if ring.iprange == iprange)
         for name in names:
             base = none if name in COMPARED_WITH_FRESH else few
             ratio = most.cpu_us[name] / base.cpu_us[name]
@@ -83,15 +83,15 @@ def of_donors(found: Sequence[donors.Served]) -> list[str]:
         " later | a granted block | bar | |",
         "|---" * 12 + "|",
     ]
-    for each in found:
-        middle, most = each.per_host
-        bar = verdict(each.per_grant, REQUESTS_A_GRANT)
-        if each.leased < each.wanted:
-            bar = f"{shown(each.per_grant)} | – | refusals: a request to each owner"
+    for served in found:
+        middle, most = served.per_host
+        bar = verdict(served.per_grant, REQUESTS_A_GRANT)
+        if served.leased < served.wanted:
+            bar = f"{shown(served.per_grant)} | – | refusals: a request to each owner"
         lines.append(
-            f"| {each.name} | {each.wanted}, {each.leased} | {each.requests} ({each.ahead}) | {each.grants} |"
-            f" {each.denials} | {middle:g}, {most} | {each.relayed} | {each.answer_ms['p50']}, {each.all_ms} |"
-            f" {each.later} | {bar} |"
+            f"| {served.name} | {served.wanted}, {served.leased} | {served.requests} ({served.ahead}) |"
+            f" {served.grants} | {served.denials} | {middle:g}, {most} | {served.relayed} |"
+            f" {served.answer_ms['p50']}, {served.all_ms} | {served.later} | {bar} |"
         )
     return lines
 
@@ -101,11 +101,11 @@ def of_week(found: Sequence[week.Week]) -> list[str]:
         "| hosts | starts | refused | kills | tokens, mean of each day | most | at rest | last ÷ early days | bar | |",
         "|---" * 10 + "|",
     ]
-    for each in found:
-        days = ", ".join(f"{each.of_day(day):.0f}" for day in range(each.days))
+    for run in found:
+        days = ", ".join(f"{run.of_day(day):.0f}" for day in range(run.days))
         lines.append(
-            f"| {each.hosts} | {each.starts:,} | {each.refused} | {each.kills} | {days} |"
-            f" {max(each.tokens)} | {each.tokens_at_rest} | {verdict(each.growth, GROWTH)} |"
+            f"| {run.hosts} | {run.starts:,} | {run.refused} | {run.kills} | {days} |"
+            f" {max(run.tokens)} | {run.tokens_at_rest} | {verdict(run.growth, GROWTH)} |"
         )
     return lines
 
@@ -114,7 +114,8 @@ Part = tuple[list[object], list[str]]
 
 
 def _fragments(extent: Extent) -> Part:
-    found, begun = fragments.fragments(extent.fragments, extent.rounds), fragments.start(extent.started)
+    found = fragments.fragments(extent.fragments, extent.rounds)
+    begun = fragments.start(extent.started)
     return [*found, begun], of_fragments(found, begun)
 
 
@@ -144,7 +145,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     figures: dict[str, object] = {}
     for name in options.parts or PARTS:
         found, lines = PARTS[name](extent)
-        figures[name] = [asdict(each) for each in found]  # type: ignore[call-overload]
+        figures[name] = [asdict(result) for result in found]  # type: ignore[call-overload]
         if not options.json:
             print(f"### {name}\n", *lines, "", sep="\n", flush=True)
     if options.json:

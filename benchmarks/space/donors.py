@@ -30,11 +30,11 @@ TIMEOUT_MS = 60_000
 
 @dataclass(frozen=True, slots=True)
 class Rush:
-    """All hosts ask for `each` addresses at once."""
+    """All hosts ask for `per_host` addresses at once."""
 
     name: str
     iprange: str
-    each: int
+    per_host: int
     subnet: str | None = None
     held: int = 0
     """The number of containers on nine hosts out of ten. The other hosts own the remaining space."""
@@ -100,7 +100,8 @@ class Space:
             return
         self.frames += 1
         body = message.body
-        sender, receiver = name_of(message.origin) or source, name_of(message.target) or target
+        sender = name_of(message.origin) or source
+        receiver = name_of(message.target) or target
         urgent = not isinstance(body, SpaceRequest) or body.urgent
         self.said.setdefault((type(body).__name__, sender, body.number, receiver), urgent)
 
@@ -120,7 +121,7 @@ def rush(rush: Rush, hosts: int = HOSTS, seed: int = 1) -> Served:
     space = Space(world)
     subnet = parse_cidr(rush.subnet) if rush.subnet is not None else None
     begin = world.loop.now
-    wanted = [world.ask(host, Allocate(f"c{n}", subnet, TIMEOUT_MS)) for n in range(rush.each) for host in names]
+    wanted = [world.ask(host, Allocate(f"c{n}", subnet, TIMEOUT_MS)) for n in range(rush.per_host) for host in names]
     while any(request.open for request in wanted) and world.loop.now < begin + LIMIT_MS:
         world.run_for(STEP_MS)
     answers = [request.answered_ms - begin for request in wanted if request.answered_ms is not None]
@@ -143,7 +144,7 @@ def rush(rush: Rush, hosts: int = HOSTS, seed: int = 1) -> Served:
 
 
 def rushes(hosts: int = HOSTS, chosen: Sequence[Rush] = RUSHES) -> list[Served]:
-    return [rush(each, hosts) for each in chosen]
+    return [rush(scenario, hosts) for scenario in chosen]
 
 
 def _by_host(space: Space, names: Sequence[str]) -> list[int]:

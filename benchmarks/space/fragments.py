@@ -157,7 +157,7 @@ class Fragmented:
         for step in effects:
             said = [effect.answer for effect in step if isinstance(effect, Reply)]
             bodies = [e.message.body for e in step if isinstance(e, Send) and isinstance(e.message, Envelope)]
-            assert any(isinstance(each, answer) for each in (*said, *bodies)), step  # type: ignore[arg-type]
+            assert any(isinstance(output, answer) for output in (*said, *bodies)), step  # type: ignore[arg-type]
         return took / len(events) * 1e6
 
     def _pass(self) -> None:
@@ -191,8 +191,8 @@ def _side_by_side(iprange: str, sizes: Sequence[int], rounds: int) -> list[Found
         for index in range(len(sizes)) if number % 2 else reversed(range(len(sizes))):
             turns[index].append(peers[index].turn())
     gc.unfreeze()
-    for each, taken in zip(found, turns, strict=True):
-        each.cpu_us = {name: round(median(turn[name] for turn in taken), 1) for name in taken[0]}
+    for result, taken in zip(found, turns, strict=True):
+        result.cpu_us = {name: round(median(turn[name] for turn in taken), 1) for name in taken[0]}
     return found
 
 
@@ -239,7 +239,7 @@ def start(leases: int) -> Start:
     with tempfile.TemporaryDirectory(prefix="ringipam-space-") as directory:
         path = Path(directory) / "data"
         make(filled, path)
-        size = sum(each.stat().st_size for each in path.iterdir() if each.is_file())
+        size = sum(file.stat().st_size for file in path.iterdir() if file.is_file())
         gc.collect()
         begin, cpu = perf_counter(), process_time()
         trio.run(_first, Config(filled.iprange, name="bench", data_dir=path, listen="127.0.0.1:0"))

@@ -68,8 +68,8 @@ class Week:
 
     def of_day(self, day: int) -> float:
         """Return the mean number of tokens on a day. The first day is 0."""
-        each = 24 // SAMPLE_HOURS
-        return mean(self.tokens[day * each : (day + 1) * each])
+        per_day = 24 // SAMPLE_HOURS
+        return mean(self.tokens[day * per_day : (day + 1) * per_day])
 
     @property
     def growth(self) -> float:
