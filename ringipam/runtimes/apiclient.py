@@ -115,7 +115,8 @@ async def _lines(parts: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         *lines, begun = (begun + part).split(b"\n")
         if max(map(len, [*lines, begun])) > LINE_SIZE_MAX:
             raise ApiError(f"a line of its answer has more than {LINE_SIZE_MAX} bytes")
-        for line in filter(None, map(bytes.strip, lines)):
-            yield line
+        for line in lines:
+            if stripped := line.strip():
+                yield stripped
     if begun.strip():
         yield begun.strip()

@@ -105,7 +105,8 @@ class Engine:
     async def identity(self) -> Identity:
         """Return it for containers. Unlike networks, they are also hidden by another storage driver."""
         info = await self._find("/info")
-        root, none_id = _root(info), _get(await self._find_network("none"), "Id", str)
+        root = _root(info)
+        none_id = _get(await self._find_network("none"), "Id", str)
         return Identity(root, f"{none_id} {_get(info, 'Driver', str)}".strip())
 
     async def containers(self) -> dict[str, str]:
@@ -122,14 +123,20 @@ class Engine:
         The namespace keeps its addresses, also if the container that it was made for is stopped or removed.
         """
         listed = await self._list("/containers/json?all=1")
-        modes = {_get(one, "Id", str): _get(_get(one, "HostConfig", dict), "NetworkMode", str) for one in listed}
-        joins = {one: mode.removeprefix(JOINS) for one, mode in modes.items() if mode.startswith(JOINS)}
-        ids = {str(name).removeprefix("/"): _get(one, "Id", str) for one in listed for name in _get(one, "Names", list)}
-        joins = {one: ids.get(other, other) for one, other in joins.items()}
+        modes: dict[str, str] = {}
+        for shown in listed:
+            container = _get(shown, "Id", str)
+            modes[container] = _get(_get(shown, "HostConfig", dict), "NetworkMode", str)
+        ids: dict[str, str] = {}
+        for shown in listed:
+            for name in _get(shown, "Names", list):
+                ids[str(name).removeprefix("/")] = _get(shown, "Id", str)
+        joins = {joiner: mode.removeprefix(JOINS) for joiner, mode in modes.items() if mode.startswith(JOINS)}
+        joins = {joiner: ids.get(target, target) for joiner, target in joins.items()}
         joined: set[str] = set()
-        for one in listed:
-            if _get(one, "State", str) not in (*STOPPED, "created"):
-                container = _get(one, "Id", str)
+        for shown in listed:
+            if _get(shown, "State", str) not in (*STOPPED, "created"):
+                container = _get(shown, "Id", str)
                 while container := joins.pop(container, ""):  # that one may have joined a third
                     joined.add(container)
         return joined
@@ -196,9 +203,9 @@ class Engine:
 
     async def running(self) -> list[Running]:
         found = []
-        for one in await self._list("/containers/json"):
-            names = tuple(map(str, _get(one, "Names", list)))
-            found.append(Running(_get(one, "Id", str), names, frozenset(_endpoints(one))))
+        for shown in await self._list("/containers/json"):
+            names = tuple(map(str, _get(shown, "Names", list)))
+            found.append(Running(_get(shown, "Id", str), names, frozenset(_endpoints(shown))))
         return found
 
     async def unhealthy(self) -> set[str]:
@@ -211,7 +218,9 @@ class Engine:
         shown = await self._find(f"/containers/{quote(container, safe='')}/json") or {}
         config = _get(shown, "Config", dict)
         host_name = f"{_get(config, 'Hostname', str)}.{_get(config, 'Domainname', str)}".strip(".")
-        own = {_get(shown, "Name", str).removeprefix("/"), *([f"{host_name}."] if "." in host_name else [])}
+        own = {_get(shown, "Name", str).removeprefix("/")}
+        if "." in host_name:
+            own.add(f"{host_name}.")
         found, endpoints = {}, _endpoints(shown)
         for address, endpoint in endpoints.items():
             aliases = frozenset(map(str, _get(endpoint, "Aliases", list))) - {*own, container[:SHORT_ID_LENGTH]}
@@ -334,7 +343,11 @@ def _endpoints(container: object) -> dict[int, object]:
     """Return each address of a container with what the engine says of its network."""
     networks = _get(_get(container, "NetworkSettings", dict), "Networks", dict).values()
     try:
-        return {address: one for one in networks for address in _addresses(one, "IPAddress", "GlobalIPv6Address")}
+        return {
+            address: endpoint
+            for endpoint in networks
+            for address in _addresses(endpoint, "IPAddress", "GlobalIPv6Address")
+        }
     except RequestError as error:
         raise ApiError(error.message) from None
 

@@ -173,5 +173,5 @@ async def _still_running(known: Mapping[Running, Names]) -> dict[Running, Names]
     """Containers can outlive their engine, so the kernel is asked."""
     with suppress(OSError):
         there = await in_worker(addresses_behind_veths) if known else set()
-        return {one: names for one, names in known.items() if one.addresses & there}
+        return {container: names for container, names in known.items() if container.addresses & there}
     return dict(known)

@@ -38,7 +38,7 @@ MUTANTS = (
         "docs/cni.md, DEL",
         "A DEL of a container's former life frees what it has got since.",
         RULE,
-        (Edit(Plugin._delete, "if not self._is_of_a_later_add(one, call)", ""),),
+        (Edit(Plugin._delete, "if not self._is_of_a_later_add(lease, call)", ""),),
         Shown(93),
     ),
     Mutant(

@@ -99,12 +99,13 @@ class Attachments(RuntimeLeases):
 
         A runtime deletes the namespace at `netns` only after its DEL, so the mount of that does not count.
         """
-        searches, cleared = self._namespaces.begun, "" if may_stay else netns
-        of_this_boot = [one for one in leases if self.is_of_this_boot(one)]
-        used = {one.at for one in of_this_boot if await self._is_used_where_it_was(one, netns, cleared, searches)}
+        searches = self._namespaces.begun
+        cleared = "" if may_stay else netns
+        of_this_boot = [lease for lease in leases if self.is_of_this_boot(lease)]
+        used = {lease.at for lease in of_this_boot if await self._is_used_where_it_was(lease, netns, cleared, searches)}
         if not cleared:
-            used |= {one.at for one in of_this_boot if await self._may_run_unseen(one, searches)}
-            used |= await self.in_use([one for one in leases if one.at not in used])
+            used |= {lease.at for lease in of_this_boot if await self._may_run_unseen(lease, searches)}
+            used |= await self.in_use([lease for lease in leases if lease.at not in used])
         return [lease for lease in leases if lease.at in used]
 
     async def outliving_del(
@@ -115,19 +116,19 @@ class Attachments(RuntimeLeases):
         Veths count unless the main plugin can still remove the interface: `ptp` does that only after the release.
         """
         used = await self.used_elsewhere(leases, netns, may_stay=may_stay)
-        rest = [one for one in leases if one not in used]
+        rest = [lease for lease in leases if lease not in used]
         found: set[int] = set()
         if netns and not may_stay:
-            left = [one for one in rest if await self._has_left(one, netns)]
+            left = [lease for lease in rest if await self._has_left(lease, netns)]
             found = await self.in_use(left)  # the DEL and the labels can both be from an old disk
             if not is_stored:
                 rest = left
             elif rest and (named := await self._at(netns)) and named != self.host_netns:
                 inside = await trio.to_thread.run_sync(self.machine.addresses_in, named)
-                found |= {one.at for one in rest if str(one.address) in inside}
-        found |= await self.behind_veths([one for one in rest if one.at not in found])
-        delayed = [one for one in rest if one.at in found]
-        self.pending_del.update(one.lease for one in delayed)
+                found |= {lease.at for lease in rest if str(lease.address) in inside}
+        found |= await self.behind_veths([lease for lease in rest if lease.at not in found])
+        delayed = [lease for lease in rest if lease.at in found]
+        self.pending_del.update(lease.lease for lease in delayed)
         return used + delayed
 
     async def _has_left(self, lease: Lease, netns: str) -> bool:
@@ -187,7 +188,8 @@ class Attachments(RuntimeLeases):
         The kernel reuses the numbers of namespaces. So compare the address. If that cannot be read, compare the path
         of its mount, and the `former` one that an ADD has named.
         """
-        namespace, mount = lease.labels.get(NETNS_ID, ""), lease.labels.get(NETNS_MOUNT, "")
+        namespace = lease.labels.get(NETNS_ID, "")
+        mount = lease.labels.get(NETNS_MOUNT, "")
         if (addresses := self.machine.addresses_if_mounted(namespace, mount)) is not None:
             return str(lease.address) in addresses
         is_at_former = bool(former) and self.machine.at(former) == namespace
@@ -207,7 +209,8 @@ class Attachments(RuntimeLeases):
         own = self.machine.own()
         gone = []
         for lease in leases:
-            path, namespace = lease.labels.get(NETNS, ""), lease.labels.get(NETNS_ID, "")
+            path = lease.labels.get(NETNS, "")
+            namespace = lease.labels.get(NETNS_ID, "")
             if namespace == own or self.machine.is_gone_from(path, namespace):
                 gone.append((lease, namespace))
         in_use = self.machine.in_use() if gone else None

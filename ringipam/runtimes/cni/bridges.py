@@ -34,18 +34,20 @@ async def kept_first(
     """
     if (len(default) < 2 and not closed) or not is_bridge(network):
         return default
-    own = [one for one in await leases.of() if one.labels.get(NETWORK) == network.name]
+    own = [lease for lease in await leases.of() if lease.labels.get(NETWORK) == network.name]
     main = main_keys(network)
     bridge = str(main.get("bridge") or UNNAMED)
 
     def is_kept(subnet: Cidr) -> bool:
-        is_closed = subnet.family == 4 and any(one.range.covers(subnet.range) for one in closed)
+        is_closed = subnet.family == 4 and any(cidr.range.covers(subnet.range) for cidr in closed)
         return subnet in default or (is_closed and is_gateway_bridge(network))
 
-    used = [one.block for one in sorted(own, key=lambda one: one.lease, reverse=True) if is_kept(one.block)]
+    latest_first = sorted(own, key=lambda lease: lease.lease, reverse=True)
+    used = [lease.block for lease in latest_first if is_kept(lease.block)]
     step = "end its containers, and new ones get another subnet"
     if not used and not main.get("forceaddress"):
-        used, step = list(filter(is_kept, _subnets_on(bridge))), f"run `ip link delete {bridge}`"
+        used = list(filter(is_kept, _subnets_on(bridge)))
+        step = f"run `ip link delete {bridge}`"
     if used and used[0] not in default:
         raise OutOfRangeError(f"the bridge {bridge} has the subnet {used[0]}, which the cluster is leaving: {step}")
     return tuple(dict.fromkeys((*used[:1], *default)))

@@ -148,7 +148,7 @@ class Section:
         """Refuse an unknown key, which is probably misspelt."""
         for key in self.data:
             if key not in known:
-                by_lower = {one.lower(): one for one in known}
+                by_lower = {name.lower(): name for name in known}
                 close = get_close_matches(key.lower(), by_lower, 1)
                 advice = f"did you mean {by_lower[close[0]]}?" if close else f"known are {', '.join(known)}"
                 raise RequestError(f"{self.path} has the unknown key {brief(key)}: {advice}")

@@ -41,7 +41,7 @@ def address_request(
     """Return the request for `address`, or else for any address of a set. `held` are the attachment's leases."""
     settle_ms = ipam.settle_ms
     if address is not None:
-        within = next(one for one in ranges if address in one.span)
+        within = next(source for source in ranges if address in source.span)
         return ClaimAddress(
             container,
             address,
@@ -55,7 +55,7 @@ def address_request(
             is_implied=within.is_implied,
             checked=tuple(held),
         )
-    sources = [Source(one.subnet, one.span, one.avoid) for one in ranges]
+    sources = [Source(source.subnet, source.span, source.avoid) for source in ranges]
     if subnets := [lease.subnet for lease in held if lease.labels.get(SET) == labels[SET]]:
         sources.sort(key=lambda source: network(source.subnet) not in subnets)  # the attachment keeps its address
     first, *others = sources
@@ -96,7 +96,9 @@ class Issuer:
         gateways, leased = leased[: len(first)], leased[len(first) :]
         try:
             await trio.lowlevel.checkpoint_if_cancelled()  # if the caller has hung up, nobody learns of the addresses
-            chosen = [range_with(ranges, one.lease.at) or ranges[0] for ranges, one in zip(sets, leased, strict=True)]
+            chosen = [
+                range_with(ranges, answer.lease.at) or ranges[0] for ranges, answer in zip(sets, leased, strict=True)
+            ]
             if trio.current_time() > valid_until_s:
                 checked = set()
             # The leases have waited until this host has joined its ring, and heard the others. The first check has not.
@@ -106,13 +108,13 @@ class Issuer:
                 gateways += await self._ask(*later)
         except BaseException:
             with trio.move_on_after(UNDO_S, shield=True):
-                await self._leases.release_all(one.lease for one in leased if one.new)
+                await self._leases.release_all(answer.lease for answer in leased if answer.new)
             raise
         self._gateways |= checked
-        own = {one.lease.block: one.lease.at for one in gateways}
+        own = {answer.lease.block: answer.lease.at for answer in gateways}
         return [
-            (one.lease, replace(source, gateway=own[source.subnet]) if _needs_gateway(source) else source)
-            for one, source in zip(leased, chosen, strict=True)
+            (answer.lease, replace(source, gateway=own[source.subnet]) if _needs_gateway(source) else source)
+            for answer, source in zip(leased, chosen, strict=True)
         ]
 
     async def _ask(self, *requests: _Request) -> tuple[Leased, ...]:
@@ -129,13 +131,13 @@ class Issuer:
         Only the final check leases a new gateway, so that an ADD without an address leaves nothing behind.
         """
         certain = set()
-        for one in ranges:
-            if one.host_is_gateway and one.gateway is not None:
-                answer = await self._check(one.gateway)
+        for source in ranges:
+            if source.host_is_gateway and source.gateway is not None:
+                answer = await self._check(source.gateway)
                 if answer.must_lease and is_final:
-                    await self._lease_named(one, one.gateway)
+                    await self._lease_named(source, source.gateway)
                 if answer.is_certain and (is_final or not answer.must_lease):
-                    certain.add(one.gateway)
+                    certain.add(source.gateway)
         return certain
 
     async def _check(self, gateway: int) -> GatewayAllowed:
@@ -146,12 +148,13 @@ class Issuer:
         assert isinstance(answer, GatewayAllowed)
         return answer
 
-    async def _lease_named(self, one: AddressRange, gateway: int) -> None:
+    async def _lease_named(self, source: AddressRange, gateway: int) -> None:
         """Claim a gateway under the id that Docker's driver uses too, so that both can share it (safety.md S37)."""
-        length = one.subnet.prefix_len if gateway in one.subnet.issuable else one.subnet.bits
+        length = source.subnet.prefix_len if gateway in source.subnet.issuable else source.subnet.bits
         labels = {VIA: NAMED_GATEWAY, ROLE: SHARED_GATEWAY, NAMED: "1"}
+        holder = gateway_id(source.subnet)
         try:
-            await self._leases.asker.ask(ClaimAddress(gateway_id(one.subnet), gateway, length, ADD_MS, labels=labels))
+            await self._leases.asker.ask(ClaimAddress(holder, gateway, length, ADD_MS, labels=labels))
         except InUseError:  # another host may have been faster with the same gateway
             if (await self._check(gateway)).must_lease:
                 raise
@@ -174,9 +177,11 @@ def _gateway_requests(ranges: Iterable[AddressRange]) -> dict[Cidr, Allocate]:
 
     The lease has no network or boot in its labels, so DEL, GC and the reaper leave it alone.
     """
-    return {one.subnet: _gateway_request(one) for one in ranges if _needs_gateway(one)}
+    return {source.subnet: _gateway_request(source) for source in ranges if _needs_gateway(source)}
 
 
-def _gateway_request(one: AddressRange) -> Allocate:
-    holder, span = gateway_id(one.subnet), one.span.intersect(one.subnet.issuable)
-    return Allocate(holder, one.subnet, ADD_MS, STATIC, {VIA: "cni"}, span, same=(VIA,), is_implied=one.is_implied)
+def _gateway_request(source: AddressRange) -> Allocate:
+    holder = gateway_id(source.subnet)
+    span = source.span.intersect(source.subnet.issuable)
+    labels = {VIA: "cni"}
+    return Allocate(holder, source.subnet, ADD_MS, STATIC, labels, span, same=(VIA,), is_implied=source.is_implied)

@@ -51,12 +51,15 @@ class Leftovers:
         async with trio.open_nursery() as nursery:
             while True:
                 await self._has_news.wait()
-                released, self._released, self._has_news = self._released.values(), {}, trio.Event()
+                released = self._released.values()
+                self._released = {}
+                self._has_news = trio.Event()
                 await trio.sleep(REMOVAL_S)
-                seen, unknown = await self._leases.still_used({one.at for one in released})  # one search for all
-                self.note(one for one in released if one.at in unknown)
-                for lease in (one for one in released if one.at in seen):
-                    nursery.start_soon(self.check, lease)
+                seen, unknown = await self._leases.still_used({lease.at for lease in released})  # one search for all
+                self.note(lease for lease in released if lease.at in unknown)
+                for lease in released:
+                    if lease.at in seen:
+                        nursery.start_soon(self.check, lease)
 
     async def check(self, lease: Lease) -> None:
         """Lease a released address again if its container still has it."""
@@ -70,7 +73,8 @@ class Leftovers:
             _log.exception("looking at the container %s after its DEL failed", lease.id)
 
     async def _lease_again(self, lease: Lease) -> None:
-        is_current, asker = self._leases.is_of_this_boot(lease), self._leases.asker
+        is_current = self._leases.is_of_this_boot(lease)
+        asker = self._leases.asker
         namespace = lease.labels.get(NETNS_ID, "") if is_current else ""
         async with self._leases.locks.of(lease.id):
             inside = await trio.to_thread.run_sync(self._leases.machine.addresses_in, namespace) if namespace else ()
@@ -78,11 +82,13 @@ class Leftovers:
             if not has_process and not await self._is_elsewhere(lease.at, in_any_process=not is_current):
                 return
             # The release may have failed. Or a new container has the address, and the number of the namespace.
-            leased = (one for one in await leases_of(asker) if one.at == lease.at)
-            if any(not has_process or one.id == lease.id or one.labels.get(NETNS_ID) == namespace for one in leased):
-                return
+            for current in await leases_of(asker):
+                if current.at != lease.at:
+                    continue
+                if not has_process or current.id == lease.id or current.labels.get(NETNS_ID) == namespace:
+                    return
             managed = await ranges(asker) if lease.ticket else ()
-            is_managed = any(one.range.intersect(lease.block.range) for one in managed)
+            is_managed = any(cidr.range.intersect(lease.block.range) for cidr in managed)
             answer = await answer_to(asker, _claim_of(lease, is_by_routes=bool(lease.ticket) and not is_managed))
             if not has_process:
                 self._leases.pending_del.add(answer.lease.lease)

@@ -156,9 +156,8 @@ class Plugin:
         sets = await self._sets(network, ipam)
         requested = read_requested(network, args, sets)
         if parent := _parent(network):
-            await self._search_on(
-                f"cni/{network.name}", frozenset((one.subnet, parent) for each in sets for one in each)
-            )
+            parents = frozenset((source.subnet, parent) for ranges in sets for source in ranges)
+            await self._search_on(f"cni/{network.name}", parents)
         routes = results.read_routes(ipam)
         dns = {}
         if path := ipam.text("resolvConf"):
@@ -181,7 +180,7 @@ class Plugin:
             if ipam.pools:  # a full pool concerns one namespace, so STATUS does not report it
                 issued = await PoolIssuer(self._issuer, self._leases, ipam, request, before).issue(sets, requested)
             else:
-                issued = await self._issue(network, sets, [request(*each) for each in enumerate(sets)])
+                issued = await self._issue(network, sets, [request(index, ranges) for index, ranges in enumerate(sets)])
             kept = {lease.lease for lease, _ in issued}
             await self._leases.release_all(lease for lease in before if lease.lease not in kept)
             return results.result(network, issued, routes, dns)
@@ -225,8 +224,10 @@ class Plugin:
         if not held:
             return
         # A lease by routes is returned before a recovery, so its labels may be those of an old disk.
-        seen = await self._leases.in_use([one for one in held if one.ticket or not self._leases.is_of_this_boot(one)])
-        if used := [one for one in held if one.at in seen] or await self._leases.used_elsewhere(held, call.netns):
+        doubtful = [lease for lease in held if lease.ticket or not self._leases.is_of_this_boot(lease)]
+        seen = await self._leases.in_use(doubtful)
+        used = [lease for lease in held if lease.at in seen] or await self._leases.used_elsewhere(held, call.netns)
+        if used:
             where = f" ({path})" if (path := used[0].labels.get(NETNS)) else ""
             raise CniError(
                 ATTACHED,
@@ -269,9 +270,8 @@ class Plugin:
         that was renamed, or whose namespace it does not find.
         """
         async with self._leases.locks.of(call.container):
-            held = [
-                one for one in await self._leases.held(call, network.name) if not self._is_of_a_later_add(one, call)
-            ]
+            leases = await self._leases.held(call, network.name)
+            held = [lease for lease in leases if not self._is_of_a_later_add(lease, call)]
             may_stay = call.undoes_add or any(str(lease.address) in call.addresses for lease in held)
             outliving = partial(self._leases.outliving_del, may_stay=may_stay, is_stored=call.is_stored)
             if used := await outliving(held, call.netns):

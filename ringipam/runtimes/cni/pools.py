@@ -45,7 +45,8 @@ class PoolIssuer:
         issued: Issued = []
         try:
             for index, (pools, address) in enumerate(zip(sets, requested, strict=True)):
-                issued += await self._first(index, [one for one in pools if address is None or address in one.span])
+                candidates = [pool for pool in pools if address is None or address in pool.span]
+                issued += await self._first(index, candidates)
         except BaseException:
             old = {lease.lease for lease in self.held}
             with trio.move_on_after(UNDO_S, shield=True):
@@ -55,7 +56,8 @@ class PoolIssuer:
 
     async def _first(self, index: int, pools: Sequence[AddressRange]) -> Issued:
         refusals: dict[Cidr, RingIpamError] = {}
-        for pool in sorted(pools, key=lambda one: not any(lease.at in one.span for lease in self.held)):
+        held_first = sorted(pools, key=lambda pool: not any(lease.at in pool.span for lease in self.held))
+        for pool in held_first:
             try:
                 return await self.issuer.issue([(pool,)], [self.request(index, (pool,))])
             except (NoSpaceError, RequestTimeoutError, OutOfRangeError) as error:  # the last: it is closed to this host
@@ -86,7 +88,8 @@ class PoolIssuer:
 
 def contents_text(subnet: Cidr, leases: Sequence[Lease]) -> str:
     """Count what has the addresses of a full pool."""
-    pods, gateways = sum(bool(pod_of(one)) for one in leases), sum(is_gateway_id(one.id) for one in leases)
+    pods = sum(bool(pod_of(lease)) for lease in leases)
+    gateways = sum(is_gateway_id(lease.id) for lease in leases)
     rest = subnet.issuable.size - len(leases)
     counts = {"pod": pods, "node gateway": gateways, "other lease": len(leases) - pods - gateways}
     parts = [count_text(count, what) for what, count in counts.items() if count]

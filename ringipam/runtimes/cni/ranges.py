@@ -32,9 +32,14 @@ IGNORED = ("resolveConf", "dataDir", "Name")
 """Other programs write these, and `name`."""
 IPAM_KEYS = (*RANGE_KEYS, *BY_ROUTES, "type", "name", "pool", "ranges", "routes", "resolvConf", "byNamespace", *IGNORED)
 
-_HOST, _SHARED, _FIRST, _NONE = "host", "shared", "first", "none"
-"""What a range has if no gateway is named: an address that this host leases, the subnet's first address on each host,
-that address on a router, or none."""
+# The gateway of a range that names none.
+_HOST = "host"
+"""An address that this host leases."""
+_SHARED = "shared"
+"""The subnet's first address, on each host."""
+_FIRST = "first"
+"""The subnet's first address, on a router."""
+_NONE = "none"
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,9 +94,10 @@ async def read_ipam(network: NetworkConfig, asker: Asker, timeout_ms: int = 0, p
     if pod and (pools := await _pools_of(pod, asker, timeout_ms)):
         rest = {key: value for key, value in ipam.data.items() if key not in (*RANGE_KEYS, *BY_ROUTES, "pool")}
         sets: dict[int, list[dict[str, str]]] = {}
-        for one in pools.values():
-            sets.setdefault(one.subnet.family, []).append({"subnet": one.cidr, "gateway": one.gateway})
-        return Ipam(rest | {"ranges": list(sets.values())}, {one.subnet: name for name, one in pools.items()})
+        for pool in pools.values():
+            sets.setdefault(pool.subnet.family, []).append({"subnet": pool.cidr, "gateway": pool.gateway})
+        names = {pool.subnet: name for name, pool in pools.items()}
+        return Ipam(rest | {"ranges": list(sets.values())}, names)
     if isinstance(ipam, Ipam):
         return ipam
     if ipam.text("subnet"):
@@ -147,15 +153,17 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
     if ipam.text("subnet"):
         sets.append((replace(_range_of(ipam, gateway), is_implied=bool(ipam.text("pool"))),))
     listed = _sets(ipam, "ranges", gateway)
-    sets += [tuple(replace(one, is_implied=True) for one in ranges) for ranges in listed] if ipam.pools else listed
+    if ipam.pools:
+        listed = [tuple(replace(source, is_implied=True) for source in ranges) for ranges in listed]
+    sets += listed
     if ipam.settle_ms and (not sets or any(len(ranges) > 1 for ranges in sets)):
         raise RequestError("with uniqueBy routes, ipam names one subnet for each address")
     if ends := ipam.get("excludeEnds", int, "a number"):
-        sets = [tuple(_without_ends(one, ends) for one in ranges) for ranges in sets]
+        sets = [tuple(_without_ends(source, ends) for source in ranges) for ranges in sets]
     if not sets:
         unnamed = _unnamed(ipam, default, _HOST if gateway == _HOST else _NONE)
         sets = [unnamed[:1] if has_bridge else unnamed]  # a bridge can have only one IPv4 address
-    spans = [one.span for ranges in sets for one in ranges]
+    spans = [source.span for ranges in sets for source in ranges]
     if len(sets) > SETS_MAX or len(spans) > RANGES_MAX:
         raise RequestError(f"more than {SETS_MAX} sets or {RANGES_MAX} ranges")
     for span, other in combinations(spans, 2):
@@ -163,9 +171,10 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
             raise RequestError(f"two ranges overlap: {to_address(both.start)} to {to_address(both.end - 1)} is in both")
     if network.version in ONE_OF_A_FAMILY and len({ranges[0].subnet.family for ranges in sets}) < len(sets):
         raise RequestError(f"cniVersion {network.version} allows one address of each family, and these sets give more")
-    gateways = sorted({one.gateway for ranges in sets for one in ranges if one.gateway is not None})
+    gateways = sorted({source.gateway for ranges in sets for source in ranges if source.gateway is not None})
     return [
-        tuple(replace(one, avoid=tuple(at for at in gateways if at in one.span)) for one in ranges) for ranges in sets
+        tuple(replace(source, avoid=tuple(at for at in gateways if at in source.span)) for source in ranges)
+        for ranges in sets
     ]
 
 
@@ -190,7 +199,7 @@ def is_gateway_bridge(network: NetworkConfig) -> bool:
 
 
 def range_with(ranges: RangeSet, address: int) -> AddressRange | None:
-    return next((one for one in ranges if address in one.span), None)
+    return next((source for source in ranges if address in source.span), None)
 
 
 def _unnamed(ipam: Ipam, default: Sequence[Cidr], gateway: str) -> RangeSet:
@@ -212,7 +221,7 @@ def _sets(section: Section, key: str, gateway: str) -> list[RangeSet]:
             listed = Section(item, f"{path}[{index}]")
             listed.check_keys(RANGE_KEYS)
             ranges.append(_range_of(listed, gateway))
-        if len({one.subnet.family for one in ranges}) > 1:
+        if len({source.subnet.family for source in ranges}) > 1:
             raise RequestError(f"{path} has ranges of both families: one set is one address")
         sets.append(tuple(ranges))
     return sets

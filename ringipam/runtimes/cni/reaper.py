@@ -69,7 +69,8 @@ class Reaper:
 
     async def check(self) -> list[Lease]:
         """Check once and return the released leases. Raises RingIpamError if the node does not answer."""
-        leases = [one for one in await self._leases.of() if one.labels.get(BOOT) and ASKED_FOR not in one.labels]
+        own = await self._leases.of()
+        leases = [lease for lease in own if lease.labels.get(BOOT) and ASKED_FOR not in lease.labels]
         present = [lease for lease in leases if self._can_judge(lease)]
         gone = await self._leases.without_container(present) if present else []
         due = self._abandoned.update(gone, self._check_interval_s)
@@ -81,7 +82,8 @@ class Reaper:
     async def _finish_deletions(self, leases: list[Lease]) -> list[Lease]:
         """Repeat each DEL that was delayed. Returns the leases that are released."""
         released = []
-        for lease in [one for one in leases if one.lease in self._leases.pending_del]:
+        delayed = [lease for lease in leases if lease.lease in self._leases.pending_del]
+        for lease in delayed:
             async with self._leases.locks.of(lease.id):
                 is_unchanged = lease.lease in self._leases.pending_del and lease in await self._leases.of(lease.id)
                 is_unused = is_unchanged and not await self._leases.outliving_del([lease], "")

@@ -21,8 +21,10 @@ LISTS = ("cni.dev/valid-attachments", "cni.dev/attachments")
 
 def split_args(args: str) -> dict[str, str]:
     """Parse CNI_ARGS (`KEY=VALUE;KEY=VALUE`) like libcni. Raises CniError 4."""
+    if not args:
+        return {}
     found: dict[str, str] = {}
-    for pair in args.split(";") if args else ():
+    for pair in args.split(";"):
         key, equals, value = pair.partition("=")
         if not equals or "=" in value:
             raise CniError(BAD_ENVIRONMENT, f"CNI_ARGS is KEY=VALUE;KEY=VALUE, unlike {brief(pair)}")
@@ -62,7 +64,7 @@ def read_requested(network: NetworkConfig, args: Mapping[str, str], sets: Sequen
         found = next((address for address in left if range_with(ranges, address)), None)
         if found is not None:
             left.remove(found)
-            if any(found in one.avoid for one in ranges):
+            if any(found in source.avoid for source in ranges):
                 raise RequestError(f"the requested {address_text(found)} is the gateway")
         chosen.append(found)
     if left:

@@ -40,7 +40,8 @@ def result(network: NetworkConfig, issued: Issued, routes: Sequence[dict[str, ob
     routes = [route for route in routes if "gw" in route or _family(route) in families]
     ips = []
     for lease, source in issued:
-        family, interface = source.subnet.family, f"{lease.address}/{source.subnet.prefix_len}"
+        family = source.subnet.family
+        interface = f"{lease.address}/{source.subnet.prefix_len}"
         gateway = source.gateway is not None and address_text(source.gateway)
         ips.append(_present(version=network.version in WITH_FAMILY and str(family), address=interface, gateway=gateway))
         if network.version in ONE_OF_A_FAMILY:

@@ -101,9 +101,9 @@ class RouteTable:
     async def _delete(self, call: Call, subnet: Cidr, named: int | None) -> None:
         """Release the named address, or else those of the container in the subnet that the host does not use."""
         if named is None:
-            leases = [one for one in await self._leases.of(call.container) if one.at in subnet.range]
+            leases = [lease for lease in await self._leases.of(call.container) if lease.at in subnet.range]
         else:
-            leases = [one for one in await leases_of(self._leases.asker, None) if one.at == named]
+            leases = [lease for lease in await leases_of(self._leases.asker, None) if lease.at == named]
         with Netlink() as netlink:
             if named is not None and not leases:  # `route-table` itself may have issued it
                 _withdraw(netlink, named)

@@ -53,9 +53,9 @@ def _cluster_ranges(sources: RangeSet, status: Any) -> list[Any]:
     ranges = {parse_cidr(shown["range"]): shown for shown in status["ranges"]}
     within: dict[Cidr, Any] = {}
     for source in sources:
-        found = {one: shown for one, shown in ranges.items() if one.range.intersect(source.span)}
+        found = {cidr: shown for cidr, shown in ranges.items() if cidr.range.intersect(source.span)}
         larger = source.subnet in subnets_in(status)  # only the default subnet may be larger than a range
-        if not found or not (larger or any(one.range.covers(source.subnet.range) for one in found)):
+        if not found or not (larger or any(cidr.range.covers(source.subnet.range) for cidr in found)):
             raise OutOfRangeError(f"the subnet {source.subnet} does not lie inside {' or '.join(map(str, ranges))}")
         within |= found
     return list(within.values())

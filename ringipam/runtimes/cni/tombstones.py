@@ -122,12 +122,18 @@ class Tombstones:
         except FileNotFoundError:
             return
         except OSError as error:
-            why, code, later = error.strerror or str(error), "disk", error.errno in SHORTAGES
+            why = error.strerror or str(error)
+            code = "disk"
+            later = error.errno in SHORTAGES
         except RingIpamError as error:
-            why, code, later = error.message, error.code, isinstance(error, CniError) and error.later
+            why = error.message
+            code = error.code
+            later = isinstance(error, CniError) and error.later
         except Exception:
             _log.exception("the release stored in %s failed", path)
-            why, code, later = "a bug in ringipam", "", False
+            why = "a bug in ringipam"
+            code = ""
+            later = False
         if later:
             self._problem = CniError(TRY_LATER, f"the release stored in {path} has to wait: {why}", code=code)
         else:

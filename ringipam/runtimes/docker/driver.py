@@ -48,8 +48,10 @@ the host, Docker refuses it without releasing it, and asks again, endlessly."""
 TOGETHER_S = 5.0
 DOCKER = "docker"
 POOL = "ringipam.pool"
-GATEWAY, ENDPOINT, BLOCK = "gateway", "endpoint", "pool"
-"""The other values of the label `ROLE`."""
+# The other values of the label `ROLE`.
+GATEWAY = "gateway"
+ENDPOINT = "endpoint"
+BLOCK = "pool"
 GATEWAYS = (GATEWAY, SHARED_GATEWAY)
 
 Gateway = tuple[Cidr, int]
@@ -133,8 +135,13 @@ class Driver:
         asks for IPv6 right after IPv4.
         """
         name = (await planned_networks(self._asker)).of(parse_interface(request.pool)[0]) if request.pool else ""
-        (before, until_s), self._last_network = self._last_network, (name, trio.current_time() + TOGETHER_S)
-        if request.v6 and (name := name or (before if trio.current_time() < until_s else "")):
+        before, until_s = self._last_network
+        self._last_network = name, trio.current_time() + TOGETHER_S
+        if not request.v6:
+            return
+        if not name and trio.current_time() < until_s:
+            name = before
+        if name:
             self._last_network = "", 0.0
             raise RequestError(f"Docker joins the network {name} only with IPv4: leave out --ipv6")
 
@@ -238,7 +245,7 @@ class Driver:
     async def _planned_gateway(self, pool: DockerPool) -> int | None:
         """Return the gateway that the address plan names for this subnet."""
         pools = await planned_pools(self._asker, TIMEOUT_MS)
-        named = [one.gateway for one in pools.values() if one.subnet == pool.subnet]
+        named = [planned.gateway for planned in pools.values() if planned.subnet == pool.subnet]
         return next((parse_address(gateway) for gateway in named if gateway), None)
 
     async def _is_gateway_of_block(self, pool: DockerPool, address: int) -> bool:
@@ -272,7 +279,7 @@ class Driver:
         # A repeated release means the earlier lease, also if somebody has ended that and the address has a new one.
         meant = self._earlier.pop(address, "") if trio.current_time() < self._repeats_until_s else ""
         meant = self._repeated.pop(address, meant)
-        leases = [one for one in await self.leases.of(address_text(address)) if one.labels.get(POOL) == str(pool)]
+        leases = [lease for lease in await self.leases.of(address_text(address)) if lease.labels.get(POOL) == str(pool)]
         meant = meant or (leases[0].lease if leases else "")
         ended = next((lease for lease in leases if lease.lease == meant), None)
         with self._unanswered.noted(address, meant):

@@ -32,7 +32,7 @@ class DockerParents:
         """Docker makes a network with this subnet. Devices may answer for its auxiliary addresses."""
         async with self._asking:
             self._known.discard(subnet)
-            await self._tell(frozenset(one for one in self._told if one[0] != subnet))
+            await self._tell(frozenset((told, parent) for told, parent in self._told if told != subnet))
 
     async def _tell(self, parents: Parents) -> None:
         self._told = parents
@@ -61,11 +61,12 @@ class DockerParents:
                 await self._note(networks)
 
     async def _note(self, ours: list[Network]) -> None:
-        await self._tell(frozenset((subnet, one.parent) for one in ours if one.parent for subnet in one.gateways))
-        self._known = {subnet for one in ours for subnet in one.gateways}
+        with_parent = [network for network in ours if network.parent]
+        await self._tell(frozenset((subnet, network.parent) for network in with_parent for subnet in network.gateways))
+        self._known = {subnet for network in ours for subnet in network.gateways}
         self._without_veths = {subnet for network in ours if not network.is_bridge for subnet in network.gateways}
 
     async def _networks(self) -> list[Network] | None:
         with trio.move_on_after(ASK_S), suppress(ApiError):  # the reconciler reports it
-            return [one for one in await self._engine.networks() if one.ipam in self._drivers]
+            return [network for network in await self._engine.networks() if network.ipam in self._drivers]
         return None

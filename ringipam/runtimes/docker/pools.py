@@ -85,7 +85,9 @@ class DockerPool:
     @property
     def issuable(self) -> Range:
         whole = self.subnet.issuable
-        return whole if self.part is None else self.part.range.intersect(whole) or Range(whole.start, whole.start)
+        if self.part is None:
+            return whole
+        return self.part.range.intersect(whole) or Range(whole.start, whole.start)
 
     @property
     def gateway_holder(self) -> str:

@@ -71,7 +71,8 @@ class Reconciler:
         """Notice for the operator while another engine answers than the one whose containers have the leases."""
 
     def notices(self) -> list[str]:
-        return [*filter(None, [self.other_engine_notice]), *(DISPUTED % why for why in sorted(self._disputed))]
+        disputes = [DISPUTED % why for why in sorted(self._disputed)]
+        return [self.other_engine_notice, *disputes] if self.other_engine_notice else disputes
 
     async def run(self) -> None:
         """Compare until cancelled. What fails is tried again."""
@@ -156,11 +157,10 @@ class Reconciler:
         return snapshot
 
     async def _recognise(self, snapshot: Snapshot, *, held: bool) -> bool:
-        """Return whether this engine's containers have the leases. It is the first engine that had a network of this
-        driver.
+        """Return whether this engine's containers have the leases.
 
-        A second dockerd, one with another data directory, or Podman in its place knows none of the leases. All of them
-        would be released while they are in use.
+        The leases belong to the first engine that had a network of this driver. A second dockerd, one with another data
+        directory, or Podman in its place knows none of the leases. All of them would be released while they are in use.
         """
         engine = snapshot.engine
         same = engine, Identity(engine.root)  # earlier releases noted only the directory
@@ -237,8 +237,11 @@ class Reconciler:
         known = shown | {lease.block for lease in leases}
         for address in sorted(forgotten - {lease.at for lease in leases}):
             # Docker may show only the size of a subnet. What it has released was ours, even if all leases are lost.
-            possible = set(filter(None, (subnet_with(one, address) for one in shown)))
-            for subnet in possible & known or (sorted(possible, key=str)[:1] if address in released else ()):
+            possible = {around for subnet in shown if (around := subnet_with(subnet, address))}
+            subnets = possible & known
+            if not subnets and possible and address in released:
+                subnets = {min(possible, key=str)}
+            for subnet in subnets:
                 text = address_text(address)
                 try:
                     await self._driver.claim(_pool_of(subnet, leases), address, HOLD_TIMEOUT_MS)
@@ -328,7 +331,7 @@ def _pool_of(subnet: Cidr, leases: Sequence[Lease], part: Cidr | None = None) ->
 def _read_engine(file: Path) -> Identity:
     """Earlier releases expect only the directory in `file`."""
     files = file, file.with_suffix(".id")
-    return Identity(*(one.read_text(errors="replace").strip() if one.exists() else "" for one in files))
+    return Identity(*(path.read_text(errors="replace").strip() if path.exists() else "" for path in files))
 
 
 def _write_engine(file: Path, engine: Identity) -> None:

@@ -33,6 +33,10 @@ ENGINE_FILE = "docker-engine"
 _log = get_logger(__name__)
 
 
+def _no_notices() -> list[str]:
+    return []
+
+
 @asynccontextmanager
 async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search_nowhere) -> AsyncIterator[Notices]:
     """Serve Docker until the block ends, if the configuration says so or this is the host's main daemon.
@@ -52,7 +56,7 @@ async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search
                 raise
             _log.info("Docker is not served: %s", error.message)
         if listener is None:
-            yield list
+            yield _no_notices
             return
         engine = Engine(config.docker_api)
         parents = DockerParents(engine, (DRIVER, path.stem), search_on) if config.docker_api != NONE else None

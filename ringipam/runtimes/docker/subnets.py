@@ -57,23 +57,25 @@ class NamedSubnets:
     async def _find_shared(self) -> list[Cidr]:
         """A pool or a block keeps others out. The only range of a family is meant to be shared."""
         kept = [pool.subnet for pool in (await planned_pools(self._asker, 0)).values()]
-        found = [subnet for subnet in self._named if not any(one.range.covers(subnet.range) for one in kept)]
+        found = [subnet for subnet in self._named if not any(pool.range.covers(subnet.range) for pool in kept)]
         if not found:
             return []
         blocks = await self._asker.ask(Leases(own=True, where=LeaseFilter(class_=BLOCK)))
         assert isinstance(blocks, LeaseList)
-        kept, all_ranges = [lease.block for lease in blocks.leases], await ranges(self._asker)
+        kept = [lease.block for lease in blocks.leases]
+        all_ranges = await ranges(self._asker)
         return [
             subnet
             for subnet in sorted(found, key=lambda subnet: subnet.start)
             if not any(block.range.covers(subnet.range) for block in kept)
-            and any(one.range.covers(subnet.range) for one in all_ranges)
-            and [one for one in all_ranges if one.family == subnet.family] != [subnet]
+            and any(cidr.range.covers(subnet.range) for cidr in all_ranges)
+            and [cidr for cidr in all_ranges if cidr.family == subnet.family] != [subnet]
         ]
 
 
 def _warn(subnet: Cidr) -> str:
-    name = "docker-" + "-".join(filter(None, str(subnet).replace(":", ".").replace("/", ".").split(".")))
+    groups = str(subnet).replace(":", ".").replace("/", ".").split(".")
+    name = "docker-" + "-".join(group for group in groups if group)
     text = (
         f"a Docker network has --subnet {subnet}, and no pool covers it. Other containers can get addresses there,"
         " and cannot reach this network then. To keep them out, run"

@@ -31,8 +31,10 @@ class UnansweredReleases:
 
     def read(self) -> dict[int, str]:
         """Return the releases that earlier processes have not answered: address → the number of the lease."""
+        if self._directory is None:
+            return {}
         found: dict[int, str] = {}
-        for file in self._directory.glob("*@*") if self._directory is not None else ():
+        for file in self._directory.glob("*@*"):
             if file.name.startswith(self._prefix):
                 address, _, number = file.name.removeprefix(self._prefix).partition("@")
                 with suppress(RequestError):

@@ -67,7 +67,7 @@ class SeenContainers:
 
     def add(self, engine: str, containers: Collection[str], data_id: str) -> None:
         self._set(engine, self.of(engine).union(containers))
-        if data_id and any(self._data_ids.get(one) != data_id for one in containers):
+        if data_id and any(self._data_ids.get(container) != data_id for container in containers):
             self._data_ids |= dict.fromkeys(containers, data_id)
             self._changed.set()
 
@@ -93,8 +93,13 @@ class SeenContainers:
     async def _write(self) -> bool:
         self._changed = trio.Event()
         seen = {engine: sorted(containers) for engine, containers in sorted(self._seen.items()) if containers}
-        ids = self._data_ids = {one: self._data_ids[one] for one in chain(*seen.values()) if one in self._data_ids}
-        content = json.dumps({"version": 1, "seen": seen, **({"data_ids": ids} if ids else {})}).encode()
+        containers = chain(*seen.values())
+        ids = {container: self._data_ids[container] for container in containers if container in self._data_ids}
+        self._data_ids = ids
+        stored: dict[str, object] = {"version": 1, "seen": seen}
+        if ids:
+            stored["data_ids"] = ids
+        content = json.dumps(stored).encode()
         try:
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(replace_file, self.path, content)

@@ -108,7 +108,7 @@ class Watcher:
             self._mark(holder)
         try:
             answer = await self._asker.ask(verb)
-            if again := [one.lease for one in leased_in(answer) if not one.new]:
+            if again := [leased.lease for leased in leased_in(answer) if not leased.new]:
                 for watch in self._watches:
                     await watch.check_unused(again)
             return answer
@@ -159,7 +159,8 @@ class _Watch:
         """Like `check_unused`, before the node is asked. A claim changes the lease that it gets again."""
         for claim in claims:
             if self._may_have_ended(claim.id):
-                await self.check_unused([one for one in await self._leases.of(claim.id) if one.at == claim.address])
+                leases = await self._leases.of(claim.id)
+                await self.check_unused([lease for lease in leases if lease.at == claim.address])
 
     async def check_unused(self, leases: Sequence[Lease]) -> None:
         """Raise InUseError if one of these belongs to a stopped container, and a namespace still has its address."""
@@ -183,7 +184,8 @@ class _Watch:
             return ""
         why, state = NO_ANSWER, None
         with trio.move_on_after(RETRY_S), suppress(ApiError, OSError):  # the event of its start may be late or lost
-            why, state = LEFT_BEHIND, await self._engine.state(self._present.get(lease.id, lease.id))
+            state = await self._engine.state(self._present.get(lease.id, lease.id))
+            why = LEFT_BEHIND  # only if the engine has answered
         if not (state.status in STOPPED if state else self._has_shown(lease.id)):
             return ""
         return why if why == NO_ANSWER or not await self._leases.unused([lease]) else ""  # which logs it
@@ -317,8 +319,10 @@ class _Watch:
         holders = {lease.id for lease in await self._leases.of()}
         held = {container for container in {*states, *seen} if not holders.isdisjoint(_names(container))}
         self._note_seen(held & states.keys())
-        away = {one for one in held - states.keys() if self._sightings.is_of_other_data(one, self._identity.data_id)}
-        self._warn_of_other_data(sorted(name for one in away for name in _names(one) if name in holders))
+        missing = held - states.keys()
+        data_id = self._identity.data_id
+        away = {container for container in missing if self._sightings.is_of_other_data(container, data_id)}
+        self._warn_of_other_data(sorted(name for container in away for name in _names(container) if name in holders))
         for container in sorted(held - away):
             if container in states:
                 if states[container] in STOPPED and container not in self._ends_s:

@@ -84,5 +84,5 @@ def _conflist(name: str, *plugins: object) -> dict[str, Any]:
 def _ipam(subnets: Sequence[str]) -> dict[str, Any]:
     ranges = [{"subnet": str(parse_subnet(subnet))} for subnet in subnets]
     if len(ranges) > 1:
-        return {"type": TYPE, "ranges": [[one] for one in ranges]}  # one address from each
+        return {"type": TYPE, "ranges": [[source] for source in ranges]}  # one address from each
     return {"type": TYPE, **(ranges[0] if ranges else {})}

@@ -32,7 +32,7 @@ Rule = dict[str, str]
 
 def dropped(subnets: Sequence[Cidr], *, has_routes: bool) -> Iterator[str]:
     """Yield a warning for each such firewall. Without the right to read firewalls, there is none."""
-    families = sorted({one.family for one in subnets} or {4})
+    families = sorted({subnet.family for subnet in subnets} or {4})
     for family in families:
         for program, is_kept in _variants(family):
             with suppress(OSError, ValueError):
@@ -78,7 +78,9 @@ def _rule(line: str) -> Rule:
 
 def _verdict(rules: Sequence[Rule], chain: str, subnets: Sequence[Cidr]) -> str:
     """Return ACCEPT if a chain may accept a container's new connection, DROP or REJECT if it cannot, or ""."""
-    for rule in (one for one in rules if one["-A"] == chain):
+    for rule in rules:
+        if rule["-A"] != chain:
+            continue
         target = rule.get("-j") or rule.get("-g", "")
         tests = {name: value for name, value in rule.items() if name not in ("-A", "-j", "-g")}
         if target == "RETURN" and not tests:
@@ -107,11 +109,12 @@ def _in_nftables(text: str, subnets: Sequence[Cidr], *, overridden: bool) -> boo
     drops = any(LAST_RULE.search(body) or ("policy drop;" in body and not overridden) for body in chains)
     accepting = " ".join(line for line in text.splitlines() if " accept" in line and nftables.MARK not in line)
     names_us = any(f'"{name.replace("+", "*")}"' in accepting for name in INSTALLED)
-    return drops and not (names_us or any(_overlaps(one, subnets) for one in re.findall(r"[\da-f.:]+/\d+", accepting)))
+    prefixes = re.findall(r"[\da-f.:]+/\d+", accepting)
+    return drops and not (names_us or any(_overlaps(prefix, subnets) for prefix in prefixes))
 
 
 def _overlaps(text: str, subnets: Sequence[Cidr]) -> bool:
     """Return whether a prefix may contain containers. Any prefix may if their subnets are not known."""
     with suppress(RequestError):
-        return not subnets or any(parse_cidr(text).range.intersect(one.range) for one in subnets)
+        return not subnets or any(parse_cidr(text).range.intersect(subnet.range) for subnet in subnets)
     return False

@@ -91,7 +91,8 @@ def _containerd(name: str, configs: Sequence[Table]) -> Engine:
 
 def _with_imports(path: Path) -> list[Table]:
     config = _read(path)
-    return [config, *map(_read, _files(str(path.parent / one) for one in _texts(config, "imports")))]
+    imported = _files(str(path.parent / pattern) for pattern in _texts(config, "imports"))
+    return [config, *map(_read, imported)]
 
 
 def _crio() -> Engine:
@@ -155,8 +156,9 @@ def _table(table: Table, *keys: str) -> Table:
 def _texts(table: Table, key: str) -> list[str]:
     """Return a setting that is a text or a list of texts."""
     value = table.get(key)
-    return [one for one in (value if isinstance(value, list) else [value]) if one and isinstance(one, str)]
+    values = value if isinstance(value, list) else [value]
+    return [text for text in values if text and isinstance(text, str)]
 
 
 def _paths(table: Table, key: str) -> list[Path]:
-    return [Path(one) for one in _texts(table, key)]
+    return [Path(text) for text in _texts(table, key)]

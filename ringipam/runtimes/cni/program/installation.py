@@ -71,36 +71,64 @@ def plan(
     `plugins_from`.
     """
     paths = _as_bytes("--socket", socket, SOCKET), _as_bytes("--cni-dir", cni_dir, DIRECTORY)
+    _check_options(name, mtu, conf_dir, by_namespace=by_namespace)
+    program = _plan_program(bin_dir, paths, force=force)
+    ring = ask_daemon(socket)
+    if routed is None:
+        routed = ring.has_routes
+    plugins = list(_lacking(Network(name, routed=routed), bin_dir, plugins_from)) if plugins_from else []
+    if conf_dir is None:
+        return Installation(program, None, None, ring, plugins)
+    if not routed:
+        _check_bridge(subnets, by_namespace=by_namespace)
+    if mtu is None:
+        mtu = _choose_mtu(ring, subnets, for_tunnels=for_tunnels)
+    network = Network(name, subnets, routed, mtu, masquerades, by_namespace)
+    conflist = _plan_conflist(conf_dir, network, force=force)
+    return Installation(program, conflist, network, ring, plugins, has_tunnels=for_tunnels or bool(ring.tunnel_mtu))
+
+
+def _check_options(name: str, mtu: int | None, conf_dir: Path | None, *, by_namespace: bool) -> None:
     if not NAME.fullmatch(name):
         raise RequestError(f"--name begins with a letter or digit; dots, dashes and underscores may follow: {name!r}")
     if mtu is not None and not MTU_MIN <= mtu <= MTU_MAX:
         raise RequestError(f"--mtu is a number from {MTU_MIN} to {MTU_MAX}, not {mtu}")
     if by_namespace and conf_dir is None:
         raise RequestError('--by-namespace cannot be combined with --no-conflist: add "byNamespace": true to your ipam')
+
+
+def _plan_program(bin_dir: Path, paths: Sequence[bytes], *, force: bool) -> File:
     program = _planned(bin_dir / TYPE, _program(*paths), 0o755)
     if not force and not _is_replaceable(program, _is_program):
         raise RequestError(f"{program.path} exists and is not ringipam's CNI program: --force replaces it")
-    ring = ask_daemon(socket)
-    routed = ring.has_routes if routed is None else routed
-    plugins = list(_lacking(Network(name, routed=routed), bin_dir, plugins_from)) if plugins_from else []
-    if conf_dir is None:
-        return Installation(program, None, None, ring, plugins)
-    if not routed and sum(":" not in subnet for subnet in subnets) > 1:
+    return program
+
+
+def _check_bridge(subnets: Sequence[str], *, by_namespace: bool) -> None:
+    """Refuse a network that would need several IPv4 gateways on its bridge."""
+    ipv4_subnets = [subnet for subnet in subnets if ":" not in subnet]
+    if len(ipv4_subnets) > 1:
         raise RequestError("a bridge has only one IPv4 gateway: choose --network routed, or one IPv4 subnet")
-    if by_namespace and not routed:
+    if by_namespace:
         raise RequestError("--by-namespace needs --network routed, as a bridge has only one IPv4 gateway")
-    if mtu is None:
-        mtu = mtu_of_the_way_out(ring, ring.subnets(subnets))
-        if for_tunnels and not ring.tunnel_mtu:
-            families = {subnet.family for subnet in ring.subnets(subnets)}
-            mtu = mtu_inside(mtu, has_ipv6=families != {4})  # without a ring, the families may be unknown
-    network = Network(name, subnets, routed, mtu, masquerades, by_namespace)
-    conflist = _planned(conf_dir / CONFLIST, f"{json.dumps(network.conflist(), indent=2)}\n".encode(), 0o644)
+
+
+def _choose_mtu(ring: Ring, subnets: Sequence[str], *, for_tunnels: bool) -> int:
+    mtu = mtu_of_the_way_out(ring, ring.subnets(subnets))
+    if for_tunnels and not ring.tunnel_mtu:
+        families = {subnet.family for subnet in ring.subnets(subnets)}
+        return mtu_inside(mtu, has_ipv6=families != {4})  # without a ring, the families may be unknown
+    return mtu
+
+
+def _plan_conflist(conf_dir: Path, network: Network, *, force: bool) -> File:
+    content = f"{json.dumps(network.conflist(), indent=2)}\n".encode()
+    conflist = _planned(conf_dir / CONFLIST, content, 0o644)
     if not force and not _is_replaceable(conflist, is_ours):
         raise RequestError(
             f"{conflist.path} was changed by somebody: --force replaces it, --no-conflist installs only the plugin"
         )
-    return Installation(program, conflist, network, ring, plugins, has_tunnels=for_tunnels or bool(ring.tunnel_mtu))
+    return conflist
 
 
 def carry_out(installation: Installation) -> None:
@@ -128,13 +156,17 @@ def uninstall(bin_dir: Path, conf_dir: Path) -> tuple[list[Path], list[Path]]:
     conflist, program = conf_dir / CONFLIST, bin_dir / TYPE
     removed, kept = [], []
     try:
-        for path in sorted(one for one in conf_dir.glob("*") if one.suffix in SUFFIXES and one.is_file()):
+        networks = [path for path in conf_dir.glob("*") if path.suffix in SUFFIXES and path.is_file()]
+        for path in sorted(networks):
             if path == conflist and is_ours(path.read_bytes()):
                 removed.append(path)
             elif re.search(rf'"type"\s*:\s*"{TYPE}"'.encode(), path.read_bytes()):
                 kept.append(path)
         if program.is_file():
-            (removed if not kept and _is_program(program.read_bytes()) else kept).append(program)
+            if not kept and _is_program(program.read_bytes()):
+                removed.append(program)
+            else:
+                kept.append(program)
         for path in removed:
             path.unlink()
     except OSError as error:
@@ -184,7 +216,8 @@ def _planned(path: Path, content: bytes, mode: int) -> File:
     """Return a file, marked `same` if it is already there."""
     try:
         with path.open("rb") as there:
-            executable = mode & 0o111 & ~os.fstat(there.fileno()).st_mode == 0
+            missing_bits = mode & 0o111 & ~os.fstat(there.fileno()).st_mode
+            executable = missing_bits == 0
             same = executable and not path.is_symlink() and there.read() == content
     except (FileNotFoundError, NotADirectoryError):  # the latter if a file is where the directory should be
         same = False

@@ -28,7 +28,7 @@ def obstacles(planned: Installation, bin_dir: Path, conf_dir: Path, socket: Path
     """
     network, ring = planned.network, planned.ring
     # Other directories than the usual ones may be meant for a runtime that we do not know, such as Nomad.
-    known = [] if in_container else [one for one in engines(bin_dir) if conf_dir in (CONF_DIR, one.conf_dir)]
+    known = [] if in_container else [engine for engine in engines(bin_dir) if conf_dir in (CONF_DIR, engine.conf_dir)]
     users = known or [Engine("the runtime", [bin_dir], conf_dir)]
     found = [text for engine in users for text in _of_engine(engine, planned, bin_dir, conf_dir, in_container)]
     if not (ring.answers or in_container):
@@ -43,7 +43,7 @@ def obstacles(planned: Installation, bin_dir: Path, conf_dir: Path, socket: Path
                 " call the addresses that `ringipam tunnels` shows on those hosts, or leave out --no-masquerade"
             )
         if not in_container and all(engine.name != "k3s" for engine in users):  # k3s brings its own iptables
-            found += _of_iptables(network, subnets, [one for engine in users for one in engine.bin_dirs])
+            found += _of_iptables(network, subnets, [directory for engine in users for directory in engine.bin_dirs])
         found += dropped(subnets, has_routes=ring.has_routes)
     return found
 
@@ -61,7 +61,8 @@ def _of_engine(
             advice = "it has a pod network of its own, unless the cluster is made with --flannel-backend=none"
         yield f"{engine.name} reads networks from {engine.conf_dir}, not from {conf_dir}: {advice}"
         return
-    if not any(_is_same(one, bin_dir) or _is_same(one / TYPE, bin_dir / TYPE) for one in engine.bin_dirs):
+    program = bin_dir / TYPE
+    if not any(_is_same(directory, bin_dir) or _is_same(directory / TYPE, program) for directory in engine.bin_dirs):
         first = engine.bin_dirs[0]
         yield f"{engine.name} looks for plugins in {first}, not in {bin_dir}: add --bin-dir {shlex.quote(str(first))}"
     if network is not None:
@@ -77,18 +78,26 @@ def _of_plugins(
     engine: Engine, network: Network, bin_dir: Path, copied: Sequence[Path], in_container: bool
 ) -> Iterator[str]:
     exists = os.path.lexists if in_container else os.path.exists  # a link may lead to a directory that is not mounted
-    needed = network.main_plugin, "portmap", *(["loopback"] if engine.needs_loopback else [])
-    missing = [
-        name for name in needed if not any(exists(one / name) or one / name in copied for one in engine.bin_dirs)
-    ]
+    needed = [network.main_plugin, "portmap"]
+    if engine.needs_loopback:
+        needed.append("loopback")
+
+    def is_there(name: str) -> bool:
+        paths = [directory / name for directory in engine.bin_dirs]
+        return any(exists(path) or path in copied for path in paths)
+
+    missing = [name for name in needed if not is_there(name)]
     if not missing:
         return
     place = bin_dir if bin_dir in engine.bin_dirs else engine.bin_dirs[0]
     advice = "install the package containernetworking-plugins or kubernetes-cni, and run `ringipam cni install` again"
-    for source in () if in_container else PACKAGED:
-        if all(exists(source / name) for name in missing):
-            link = shlex.join(["ln", "-s", *(str(source / name) for name in missing), f"{place}/"])
-            advice = f"run `{link}`" if os.path.isdir(place) else f"run `mkdir -p {shlex.quote(str(place))} && {link}`"
+    if not in_container:
+        for source in PACKAGED:
+            if all(exists(source / name) for name in missing):
+                command = shlex.join(["ln", "-s", *(str(source / name) for name in missing), f"{place}/"])
+                if not os.path.isdir(place):
+                    command = f"mkdir -p {shlex.quote(str(place))} && {command}"
+                advice = f"run `{command}`"
     yield f"{engine.name} lacks standard plugins in {place} ({', '.join(missing)}): {advice}"
 
 
@@ -120,8 +129,8 @@ def _is_multus(path: Path) -> bool:
 
 
 def _of_addresses(network: Network, ring: Ring, subnets: Sequence[Cidr]) -> Iterator[str]:
-    for subnet in subnets if ring.ranges else ():
-        if not any(one.range.intersect(subnet.range) for one in ring.ranges):
+    for subnet in subnets:
+        if ring.ranges and not any(cidr.range.intersect(subnet.range) for cidr in ring.ranges):
             yield (
                 f"{subnet} is outside the ranges of the ring ({', '.join(map(str, ring.ranges))}), so no container"
                 " gets an address: choose another --subnet, or add a range with `ringipam range add`"
@@ -140,7 +149,8 @@ def _of_addresses(network: Network, ring: Ring, subnets: Sequence[Cidr]) -> Iter
 def _of_iptables(network: Network, subnets: Sequence[Cidr], bin_dirs: Sequence[Path]) -> Iterator[str]:
     families = sorted({subnet.family for subnet in subnets} or {4})
     missing = [PROGRAMS[family] for family in families if not has_program(PROGRAMS[family])]
-    if missing and not (has_program("nft") and any(_knows_nftables(one / network.main_plugin) for one in bin_dirs)):
+    plugins = [directory / network.main_plugin for directory in bin_dirs]
+    if missing and not (has_program("nft") and any(map(_knows_nftables, plugins))):
         yield f"this host lacks {missing[0]}, which masquerading and published ports need: install the package iptables"
 
 

@@ -19,8 +19,10 @@ from ringipam.model.address import Cidr, parse_address, parse_cidr, parse_subnet
 from ringipam.model.config import parse_endpoint
 from ringipam.runtimes.cni.program.conflist import BRIDGE, MTU
 
-MTU_MIN, MTU_MIN_IPV6, MTU_MAX = 68, 1280, 65535
-"""Of a veth."""
+# The limits of a veth.
+MTU_MIN = 68
+MTU_MIN_IPV6 = 1280
+MTU_MAX = 65535
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +39,7 @@ class Ring:
 
     def subnets(self, named: Sequence[str]) -> Sequence[Cidr]:
         """Return the subnets of a network, as far as they are known."""
-        return [parse_subnet(one) for one in named] or self.default_subnets
+        return [parse_subnet(subnet) for subnet in named] or self.default_subnets
 
 
 def ask_daemon(socket: Path) -> Ring:
@@ -46,8 +48,8 @@ def ask_daemon(socket: Path) -> Ring:
         return Ring(
             answers=True,
             has_routes=status.get("routes") != "off",
-            ranges=[parse_cidr(one["range"]) for one in status.get("ranges", ())],
-            default_subnets=[parse_cidr(one) for one in status.get("subnet", "").split()],
+            ranges=[parse_cidr(shown["range"]) for shown in status.get("ranges", ())],
+            default_subnets=[parse_cidr(subnet) for subnet in status.get("subnet", "").split()],
             others=[peer["address"] for peer in daemon.peers()["peers"] if peer["address"]],
             tunnel_mtu=tunnel_mtu(daemon),
         )
@@ -58,7 +60,8 @@ def mtu_of_the_way_out(ring: Ring, subnets: Iterable[Cidr]) -> int:
     """Return the MTU of the tunnels or the default route, or else the lowest MTU towards the other hosts."""
     if ring.tunnel_mtu:
         return ring.tunnel_mtu
-    of_the_network = [ELSEWHERE[family] for family in {one.family for one in subnets} or {4}]
+    families = {subnet.family for subnet in subnets} or {4}
+    of_the_network = [ELSEWHERE[family] for family in families]
     with suppress(OSError), Netlink() as netlink:
         for targets in of_the_network, ELSEWHERE.values(), _addresses(ring.others):
             if found := [mtu for target in targets if (mtu := mtu_towards(netlink, target))]:
@@ -69,9 +72,9 @@ def mtu_of_the_way_out(ring: Ring, subnets: Iterable[Cidr]) -> int:
 
 def _mtus_of_networks(netlink: Netlink) -> Iterator[int]:
     """Yield the MTUs of this host's networks. The interfaces of our containers have the MTU of an earlier run."""
-    for one in addresses(netlink):
-        subnet, device = one.network
-        if subnet.size > 1 and not to_address(one.address).is_link_local and link_name(netlink, device) != BRIDGE:
+    for assigned in addresses(netlink):
+        subnet, device = assigned.network
+        if subnet.size > 1 and not to_address(assigned.address).is_link_local and link_name(netlink, device) != BRIDGE:
             yield mtu_of(netlink, device)
 
 
