@@ -39,7 +39,7 @@ class FreeRanges(Intervals):
         for ends in self._at_least(size):
             for end in ends.irange(minimum=lo + size):
                 start = max(self._starts[end], lo)
-                block = -(-start // size) * size
+                block = start + (-start % size)  # `round_up`, without the cost of a call
                 if block + size <= min(end, hi):
                     found = block if found is None else min(found, block)
                 elif end < hi:
@@ -80,7 +80,7 @@ class FreeRanges(Intervals):
     def _cut(self, lower: int, upper: int, start: int, end: int) -> None:
         super()._cut(lower, upper, start, end)
         order = _order(lower, upper)
-        if lower == start and end <= (upper >> order) - 1 << order:
+        if lower == start and end <= ((upper >> order) - 1) << order:
             return  # the lowest addresses were issued, and the highest block is left: the end is indexed already
         self._unlist(order, upper)
         self._list(lower, start)
@@ -110,4 +110,6 @@ def _order(start: int, end: int) -> int:
     order = (end - start).bit_length() - 1
     # With 2**order addresses or more, a range contains a block of that size only if the alignment fits. Otherwise its
     # largest block has half that size.
-    return order if order == 0 or (end >> order) - 1 << order >= start else order - 1
+    if order == 0 or ((end >> order) - 1) << order >= start:
+        return order
+    return order - 1

@@ -147,7 +147,8 @@ class Intervals:
     def _cut(self, lower: int, upper: int, start: int, end: int) -> None:
         """Remove `[start, end)` from the range `[lower, upper)`, which contains it."""
         if lower < start:
-            self._starts[start], self._gap = lower, NO_GAP
+            self._starts[start] = lower
+            self._gap = NO_GAP
         if end < upper:
             self._starts[upper] = end
         else:
@@ -162,15 +163,16 @@ class Intervals:
 
     def _put(self, start: int, end: int) -> None:
         if start < end:
-            self._starts[end], self._gap = start, NO_GAP
+            self._starts[end] = start
+            self._gap = NO_GAP
             self.size += end - start
 
 
 def total_size(ranges: Iterable[tuple[int, ...]], at_most: int | None) -> int:
     """Count the addresses of ranges or rests, up to `at_most`. The ranges after that are not read."""
     found = 0
-    for one in ranges:
-        found += one[1] - one[0]
+    for span in ranges:
+        found += span[1] - span[0]
         if at_most is not None and found >= at_most:
             return at_most
     return found
@@ -192,9 +194,8 @@ def to_ranges(addresses: Iterable[int]) -> Iterator[Range]:
 def covering_ranges(ranges: Sequence[Range], at_most: int) -> tuple[Range, ...]:
     """Cover `ranges`, which are sorted, with at most `at_most` ranges. Neighbours are joined, including their gap."""
     while len(ranges) > at_most:
-        ranges = [
-            Range(pair[0].start, pair[-1].end) for pair in (ranges[at : at + 2] for at in range(0, len(ranges), 2))
-        ]
+        pairs = [ranges[at : at + 2] for at in range(0, len(ranges), 2)]
+        ranges = [Range(pair[0].start, pair[-1].end) for pair in pairs]
     return tuple(ranges)
 
 

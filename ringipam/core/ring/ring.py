@@ -1,9 +1,8 @@
 """The ring: a sorted list of tokens that says which peer owns which addresses.
 
 The ring is a state-based CRDT (docs/design/ownership.md, "The ring"). It maps every address to a claim, and joining two
-rings
-takes the greater claim for each address. All operations work on tokens, not on single addresses, so their cost does not
-depend on the size of the ranges.
+rings takes the greater claim for each address. All operations work on tokens, not on single addresses, so their cost
+does not depend on the size of the ranges.
 
 Only the owner raises the version of a claim, and a claim with a higher epoch beats every version. So between correct
 peers, two different claims to one address never have the same epoch and version. A join reports such a tie.
@@ -116,9 +115,8 @@ class Ring:
                     f"the first token is {start}, not the start of the address range {_text(*address_range)}"
                 )
             if before is not None and start <= before:
-                raise ValueError(
-                    f"token {start} is {'repeated' if start == before else f'out of order: it follows {before}'}"
-                )
+                problem = "repeated" if start == before else f"out of order: it follows {before}"
+                raise ValueError(f"token {start} is {problem}")
             before = start
             if not claims or claims[-1] != claim:
                 starts.append(start)
@@ -186,7 +184,8 @@ class Ring:
         """Return the owners of the addresses directly before and after a range. An owner is "" if there is none."""
         lowest, highest = self.address_range
         before = self.at(piece.start - 1).owner if piece.start > lowest else ""
-        return before, self.at(piece.end).owner if piece.end < highest else ""
+        after = self.at(piece.end).owner if piece.end < highest else ""
+        return before, after
 
     def ranges_of(self, owner: str, lo: int | None = None, hi: int | None = None) -> list[Range]:
         """Return the ranges in `[lo, hi)` that `owner` owns, in order. Each may consist of several tokens."""
@@ -287,7 +286,9 @@ class Ring:
         found = sorted(segments)
         lowest, highest = self.address_range
         merged: list[Segment] = []
-        last_end, last_claim, overlap = lowest, NOBODY, False
+        last_end = lowest
+        last_claim = NOBODY
+        overlap = False
         for segment in found:
             start, end, claim = segment
             if not lowest <= start < end <= highest:
@@ -302,7 +303,13 @@ class Ring:
             last_end, last_claim = end, claim
         return self._canonical(_greatest_claims(found)) if overlap else merged
 
-    def _sweep(  # one long function, as a call for each piece would double the time
+    def _tokens_to_sweep(self, start: int, end: int) -> tuple[int, int]:
+        """Return the slice of the tokens that overlap `[start, end)`, and of the next token, which may be merged."""
+        first = bisect_right(self._bounds, start) - 1
+        last = bisect_left(self._bounds, end, first)
+        return first, min(last + 1, len(self._claims))
+
+    def _sweep(  # one long loop, as a call for each piece would double the time
         self,
         theirs: list[Segment],
         changed: list[Changed],
@@ -315,17 +322,17 @@ class Ring:
         Appends the differences to the lists.
         """
         changes = len(changed)
-        first = bisect_right(self._bounds, theirs[0].start) - 1
-        last = bisect_left(self._bounds, theirs[-1].end, first)
-        last = min(last + 1, len(self._claims))  # the next token may have to be merged with the last of these
+        first, last = self._tokens_to_sweep(theirs[0].start, theirs[-1].end)
         start, end = self._bounds[first], self._bounds[last]
         mine = zip(self._bounds[first + 1 : last + 1], self._claims[first:last], strict=True)
         segments = _fill_gaps(theirs, start, end)
-        (my_stop, old), (their_stop, new) = next(mine), next(segments)
+        my_stop, old = next(mine)
+        their_stop, new = next(segments)
         left = left_old = self._claims[first - 1] if first else None
         starts: list[int] = []
         claims: list[Claim] = []
         while True:
+            # Choose the claim of the piece `[start, stop)`, in which neither side changes its claim.
             stop = my_stop if my_stop < their_stop else their_stop
             claim = old
             if old < new:
@@ -333,6 +340,7 @@ class Ring:
                 claim = new
             if old.version == new.version and old.epoch == new.epoch and old != new:
                 ties.append(Changed(start, stop, old, new))
+            # Begin a token, or continue the token on the left.
             if claim is not left and claim != left:
                 starts.append(start)
                 claims.append(claim)
@@ -340,9 +348,12 @@ class Ring:
                     put.append((start, claim))
             elif old is not left_old:  # a token started here, and now has the claim of the one to its left
                 removed.append(start)
+            # Move on to the next piece.
             if stop == end:
                 break
-            left_old, left, start = old, claim, stop
+            left_old = old
+            left = claim
+            start = stop
             if stop == my_stop:
                 my_stop, old = next(mine)
             if stop == their_stop:

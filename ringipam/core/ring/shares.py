@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import gcd
 
+from ringipam.core.ring.rounding import divide_rounding_up, round_up
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.model.address import Range
 
@@ -28,7 +29,8 @@ def split(address_range: Range, members: Sequence[str]) -> tuple[Segment, ...]:
         return ()
     block = _block_size(address_range, len(names))
     blocks = address_range.size // block
-    bounds = [address_range.start + -(-index * blocks // len(names)) * block for index in range(len(names) + 1)]
+    first_blocks = [divide_rounding_up(index * blocks, len(names)) for index in range(len(names) + 1)]
+    bounds = [address_range.start + first * block for first in first_blocks]
     return tuple(
         Segment(start, end, Claim(0, 1, name, name))
         for name, start, end in zip(names, bounds, bounds[1:], strict=False)
@@ -41,8 +43,8 @@ def _block_size(address_range: Range, count: int) -> int:
     ends = gcd(address_range.start, address_range.end)
     block = ends & -ends
     while block > 1:
-        each, rest = divmod(address_range.size // block, count)
-        if each >= BLOCKS_MIN or (each and not rest):
+        blocks_per_share, rest = divmod(address_range.size // block, count)
+        if blocks_per_share >= BLOCKS_MIN or (blocks_per_share and not rest):
             break
         block //= 2
     return block
@@ -58,7 +60,8 @@ def divide_among_heirs(
     boundaries. Everything is given away.
     """
     shares = dict(shares)
-    fair = -(-(sum(shares.values()) + sum(piece.size for piece in pieces)) // len(shares))
+    total = sum(shares.values()) + sum(piece.size for piece in pieces)
+    fair = divide_rounding_up(total, len(shares))
     for piece in sorted(pieces, key=lambda piece: (-piece.size, piece.start)):
         beside = [heir for heir in dict.fromkeys(neighbours(piece)) if heir in shares]
         if piece.size <= BLOCKS_MIN:
@@ -79,10 +82,11 @@ def _divided(
     """
     block = 1 << max(0, (piece.size // BLOCKS_MIN).bit_length() - 1)
     room = {heir: fair - share for heir, share in shares.items()}
-    (lo, hi), (below, above) = piece, neighbours
+    lo, hi = piece
+    below, above = neighbours
     parts: list[tuple[Range, str]] = []
     if room.get(below, 0) > 0:
-        cut = min(hi, -(-(lo + room[below]) // block) * block)
+        cut = min(hi, round_up(lo + room[below], block))
         parts.append((Range(lo, cut), below))
         room[below] -= cut - lo
         lo = cut
@@ -93,7 +97,7 @@ def _divided(
         hi = cut
     while lo < hi:
         heir = max(room, key=lambda heir: (room[heir], heir))
-        cut = min(hi, -(-(lo + max(1, room[heir])) // block) * block)
+        cut = min(hi, round_up(lo + max(1, room[heir]), block))
         parts.append((Range(lo, cut), heir))
         room[heir] -= cut - lo
         lo = cut
