@@ -6,7 +6,7 @@ and the route come before the fields. The route is empty unless the envelope is 
 * A field that names a peer contains an index into the peer ids, or nil for no peer.
 * An integer of more than 64 bits is encoded as big-endian bytes.
 * Unknown elements at the end of an array are skipped, as newer releases append some (docs/design/members.md,
-"Versions").
+  "Versions").
 """
 
 import re
@@ -71,7 +71,8 @@ def encode(message: Message) -> bytes:
     head: tuple[object, ...] = ()
     if isinstance(message, Envelope):
         body = message.body
-        head = message.ring_id, _put_route(peers, message) if message.origin else ()
+        route = _put_route(peers, message) if message.origin else ()
+        head = message.ring_id, route
     fields = KINDS[type(body)].put(peers, body)
     payload: bytes = msgpack.packb([NUMBERS[type(body)], list(peers)[1:], *head, *fields], default=_wide)
     return payload

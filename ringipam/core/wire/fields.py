@@ -7,8 +7,7 @@
 
 A number is never changed or reused. New fields come last and are `Added`, as older releases skip them and do not send
 them (docs/design/members.md, "Versions"). A host knows the messages of the modules that it has imported. Every other
-message is
-of an unknown kind to that host.
+message is of an unknown kind to that host.
 
 The type of a field says how it is sent. `bool`, enumerations, named tuples and `NAMED_TUPLE | None` need nothing more.
 Other types are `Annotated` with:
@@ -131,8 +130,8 @@ def _can_be_managed(cidr: Cidr) -> bool:
 
 def _are_apart(ranges: tuple[Cidr, ...]) -> bool:
     """Return whether one ring can manage all these ranges. Correct peers send them in order."""
-    mixed = any(one.family == 6 and one.range.intersect(Range(IPV4, IPV4_END)) for one in ranges)
-    return not mixed and all(one.range.end <= other.start for one, other in pairwise(ranges))
+    mixed = any(cidr.family == 6 and cidr.range.intersect(Range(IPV4, IPV4_END)) for cidr in ranges)
+    return not mixed and all(lower.range.end <= upper.start for lower, upper in pairwise(ranges))
 
 
 Block = Annotated[Cidr, record_of(Cidr, Wide, Annotated[int, 128])]

@@ -180,7 +180,7 @@ def many(item: Kind, most: int) -> Kind:
     read, put = item.read, item.put
     return Kind(
         lambda reader: tuple([read(reader) for _ in range(reader.length(most))]),
-        put if put is unchanged else lambda peers, items: [put(peers, one) for one in items],
+        put if put is unchanged else lambda peers, items: [put(peers, value) for value in items],
     )
 
 

@@ -22,8 +22,10 @@ class Health(Enum):
 
 
 class Standing(Enum):
-    """Whether a member is leaving or gone. A standing only moves forward (docs/design/rounds.md, "Leaving and
-    removal")."""
+    """Whether a member is leaving or gone.
+
+    A standing only moves forward (docs/design/rounds.md, "Leaving and removal").
+    """
 
     MEMBER = 0
     LEAVING = 1
@@ -72,7 +74,8 @@ Free = Annotated[
     tuple[Annotated[tuple[int, int], Kind(lambda reader: tuple(_read_pair(reader)))], ...],
     limits.RANGES_MAX,
     Check(
-        "free addresses of ranges in order", lambda free: all(one < other for (one, _), (other, _) in pairwise(free))
+        "free addresses of ranges in order",
+        lambda free: all(lower < upper for (lower, _), (upper, _) in pairwise(free)),
     ),
 ]
 """The start of each range and how many of its addresses are free, in order."""
