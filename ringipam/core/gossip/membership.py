@@ -221,10 +221,14 @@ class Membership:
         """Store a record. Every change of a member goes through this method."""
         known = self._known.get(member.peer)
         departs = member.standing.gone and not (known and known.standing.gone)
-        self.departures += departs
-        self.standings += known is None or known.standing is not member.standing
-        self.returns += known is not None and known.health is Health.DEAD and member.health is not Health.DEAD
-        self.route_changes += known is None or _for_routes(known) != _for_routes(member)
+        if departs:
+            self.departures += 1
+        if known is None or known.standing is not member.standing:
+            self.standings += 1
+        if known is not None and known.health is Health.DEAD and member.health is not Health.DEAD:
+            self.returns += 1
+        if known is None or _for_routes(known) != _for_routes(member):
+            self.route_changes += 1
         if known is None or departs:
             self._others = None
         is_dead = member.health is Health.DEAD

@@ -73,7 +73,9 @@ class Patience:
         """A member is alive again."""
         if peer in self._accused:
             self._accused.remove(peer)
-            self._refuted[peer] = now + FLAPS_REMEMBERED_MS, now < self._refuted.get(peer, (0, False))[0]
+            remembered_until_ms, _ = self._refuted.get(peer, (0, False))
+            flaps = now < remembered_until_ms
+            self._refuted[peer] = now + FLAPS_REMEMBERED_MS, flaps
 
     def unlinked(self, peer: str) -> None:
         self._lost.add(peer)

@@ -85,9 +85,9 @@ class RingParts:
             if last - first < BLOCK_TOKENS:
                 yield block, first, last
             else:
-                one, other = self._starts[first], self._starts[last - 1]
-                bits = (one ^ other).bit_length() - 1
-                middle = other >> bits << bits
+                lowest, highest = self._starts[first], self._starts[last - 1]
+                bits = (lowest ^ highest).bit_length() - 1
+                middle = highest >> bits << bits
                 waiting += [Range(middle, end), Range(start, middle)]
 
 

@@ -1,8 +1,7 @@
 """Rumours, which spread changes quickly to nearly all peers.
 
 This is push-pull rumour spreading (Karp et al., "Randomized Rumor Spreading", 2000; docs/design/members.md, "Gossip").
-A peer
-offers the number of a rumour. A neighbour that does not have the rumour fetches it, and offers it to others. A
+A peer offers the number of a rumour. A neighbour that does not have the rumour fetches it, and offers it to others. A
 neighbour that has the rumour does not answer. As an offer takes only a few bytes and most peers receive the content
 just once, this is cheap. Anti-entropy delivers what gets lost here.
 """
