@@ -98,7 +98,7 @@ class Dialler(Part):
 
     def given(self) -> dict[str, str]:
         """Map each address from `launch` or `connect` that is not forgotten to the peer there, or to ""."""
-        return {at: self.configured.get(at) or one.peer for at, one in self.targets.items() if one.configured}
+        return {at: self.configured.get(at) or target.peer for at, target in self.targets.items() if target.configured}
 
     def forgotten(self) -> list[str]:
         return sorted(self._overrides.forgotten)
@@ -134,7 +134,11 @@ class Dialler(Part):
         at = self._address_of(peer)
         names = [name for name in self._names if peer in (name, host_of(name))]
         meant = {at, *(address for name in names for address in self._names.pop(name))}
-        addresses = [a for a, t in self.targets.items() if peer in (a, t.peer, host_of(a)) or a in meant]
+        addresses = [
+            address
+            for address, target in self.targets.items()
+            if peer in (address, target.peer, host_of(address)) or address in meant
+        ]
         for address in addresses:
             del self.targets[address]
             self.effects.warnings.pop(f"dial {address}", None)
@@ -251,7 +255,7 @@ class Dialler(Part):
             self._linked_at.clear()
         key = address, target.peer
         if key not in self._linked_at:
-            members = filter(None, map(self.members.get, self._by_peer))
+            members = (member for peer in self._by_peer if (member := self.members.get(peer)))
             self._linked_at[key] = next((member.peer for member in members if self._is_at(member, address)), "")
         return self._linked_at[key]
 
@@ -348,7 +352,7 @@ class Dialler(Part):
         members = list(self.members.all()) if keys_of and (silent or gone) else []
         found = set()
         for key, address in keys_of.items():
-            there = [one.peer for one in members if self._is_at(one, address)]
+            there = [member.peer for member in members if self._is_at(member, address)]
             accepts = address in self.targets and self.targets[address].accepts
             if there and all(peer in gone or (peer in silent and not accepts) for peer in there):
                 found.add(key)

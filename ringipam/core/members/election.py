@@ -162,7 +162,8 @@ class Election(Part):
         if self._checked_ms < self._older_ring_until_ms or self.former.rejoining or self._links.older_ring():
             waits_for = "an older ring"
         sources = {*given.values(), *self._electors()[:2]}  # with two, each proposer hears of another proposer
-        before, self._named = self._named, () if waits_for else tuple(sorted(sources))
+        before = self._named
+        self._named = () if waits_for else tuple(sorted(sources))
         self._links.tell(waits_for, self._named)
         if any(self._links.hello(peer).observer for peer in self._named if peer not in before):
             for proposer in self._electors():
@@ -171,7 +172,9 @@ class Election(Part):
     def _introduce(self, proposer: str) -> None:
         """Introduce a proposer and the other hosts without a ring to each other. They may know only this host."""
         known = self._links.without_ring()
-        for other in known if proposer in known else ():
+        if proposer not in known:
+            return
+        for other in known:
             if other != proposer:
                 self.effects.send(proposer, Introduce(self._links.member(other)))
                 self.effects.send(other, Introduce(self._links.member(proposer)))
@@ -303,7 +306,9 @@ class Election(Part):
             name = name_of(hello.peer)
             if hello.waits_for:
                 return f"there may be a ring already, as {name} waits for {hello.waits_for}: see its `ringipam status`"
-            for peer in (one for one in hello.named if one not in seen):
+            for peer in hello.named:
+                if peer in seen:
+                    continue
                 if not self._linked(peer):
                     return f"there may be a ring already, as {name} knows {name_of(peer)}, which has no link to here"
                 seen.add(peer)
@@ -340,8 +345,9 @@ class Election(Part):
     def _propose_ballot(self) -> None:
         terms = self._terms()
         lacks_seeds = terms is None and self._init.mode is Mode.SEED  # a PEER may have met them all
-        for peer in self._links.without_ring() if self.settings.observes or lacks_seeds else ():
-            self.effects.send(peer, StartElection())
+        if self.settings.observes or lacks_seeds:
+            for peer in self._links.without_ring():
+                self.effects.send(peer, StartElection())
         self._proposal = None
         if terms is None:
             return
@@ -368,7 +374,8 @@ class Election(Part):
     def _propose_value(self, proposal: _Proposal) -> None:
         if proposal.value is not None or not self._has_quorum(proposal):
             return
-        accepted = [(p.accepted_ballot, p.accepted) for p in proposal.promises.values() if p.accepted_ballot]
+        promises = proposal.promises.values()
+        accepted = [(promise.accepted_ballot, promise.accepted) for promise in promises if promise.accepted_ballot]
         if accepted:
             # Another proposer's value may have been chosen already: propose the value of the highest ballot.
             proposal.value = max(accepted, key=lambda pair: pair[0])[1]
@@ -461,7 +468,7 @@ class Election(Part):
     # ── the first ring ───────────────────────────────────────────────────────────────────────────
 
     def _form_ring(self, founding: FirstRing) -> None:
-        shares = (share for one in founding.ranges for share in split(one.range, founding.members))
+        shares = (share for cidr in founding.ranges for share in split(cidr.range, founding.members))
         self.possession.enter_ring(founding.cluster, founding.ranges, tuple(shares))
         self.founders = founding.members
         self.effects.log("info", f"formed the ring {founding.cluster} of {', '.join(map(name_of, founding.members))}")

@@ -25,10 +25,13 @@ class Figures(Part):
         """Publish what has changed, if that is due. Among many members, a small change is left to anti-entropy."""
         if self.effects.now < self._free_ms:
             return
-        free, told, usage = self.table.available(), self.members.me.free, self._usage.of_this_host()
+        free = self.table.available()
+        told = self.members.me.free
+        usage = self._usage.of_this_host()
         if (free, usage) == (told, self.members.me.usage):
             return
-        interval_ms, is_small = FREE_INTERVAL_PER_MEMBER_MS * len(self.members), _similar(free, told)
+        interval_ms = FREE_INTERVAL_PER_MEMBER_MS * len(self.members)
+        is_small = _similar(free, told)
         if is_small and self.effects.now < self._free_ms + FREE_SMALL * interval_ms:
             return
         self._free_ms = self.effects.now + interval_ms

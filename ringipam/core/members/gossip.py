@@ -180,7 +180,8 @@ class Gossip(Part):
         messages.
         """
         if linked := self._links.neighbours():
-            neighbour, probed = self.rng.pick(linked), self.members.probed_at(self.effects.now)
+            neighbour = self.rng.pick(linked)
+            probed = self.members.probed_at(self.effects.now)
             self.reconcile(probed if probed in linked and self.members.reachable(neighbour) else neighbour)
 
     def _probe(self) -> None:
@@ -292,7 +293,7 @@ class Gossip(Part):
         check_ranges(recall.unreported, ALL_ADDRESSES)
         self.history.confront(recall.position, sender, recall.replica_commit)
         owners = (self.me, "") if self.history.in_first_wait else (self.me,)  # it may not know its share yet
-        awaits_report = any(self.possession.ring.ranges_of(one, *at) for at in recall.unreported for one in owners)
+        awaits_report = any(self.possession.ring.ranges_of(owner, *at) for at in recall.unreported for owner in owners)
         if recall.contested or awaits_report or recall.members > len(self.members):
             return
         if self.history.unconfirmed and not self.history.heard:
@@ -344,7 +345,7 @@ class Gossip(Part):
             self.history.confirm("every other host")
 
     def _with_other_documents(self) -> list[str]:
-        """The members that may know a gateway, a pool or an own address which this host would issue (S40)."""
+        """The members that may know a gateway, a pool or an own address which this host would issue (S37, S40)."""
         history, here = self.history, self.shared.hash_for_start
         history.differing = {
             peer: told for peer, told in history.differing.items() if told and here(peer) not in (b"", told)
@@ -379,10 +380,12 @@ class Gossip(Part):
         not wait for the answers spends few messages on them. A new link brings an answer without a question.
         """
         if self.history.unconfirmed:
-            silent, send = self.history.silent() + self._with_other_documents(), self.effects.send
+            silent = self.history.silent() + self._with_other_documents()
+            send = self.effects.send
         else:
             reachable = filter(self.members.reachable, self.history.not_heard())
-            silent, send = list(filterfalse(self._links.dialler.is_about_to_link, reachable)), self._router.send_cheaply
+            silent = list(filterfalse(self._links.dialler.is_about_to_link, reachable))
+            send = self._router.send_cheaply
         for peer in islice(self.rng.drawn(silent), QUERIES_MAX):
             send(peer, RecallQuery())
 
@@ -409,7 +412,9 @@ class Gossip(Part):
     def opened(self, sender: str, digest: Digest) -> None:
         if digest.ranges < len(self.ranges.all):
             self._links.greet(sender)
-        ring, roster, salt = self._ring_parts(), self.members.roster, digest.salt
+        ring = self._ring_parts()
+        roster = self.members.roster
+        salt = digest.salt
         if ring.fingerprint(*ALL_ADDRESSES, salt) != digest.ring:
             self.effects.send(sender, Compare(salt, tuple(part_fingerprints(ring, *ALL_ADDRESSES, salt))))
         if roster.fingerprint(*POSITIONS, salt) != digest.members:
@@ -467,7 +472,7 @@ class Gossip(Part):
         check_ranges(compare.prints, POSITIONS)
         finer, differing = find_differences(self.members.roster, compare.prints, compare.salt)
         if compare.plan not in (b"", self.shared.hash_of(PLAN)):
-            self._send_plan(sender, tuple(merged([*differing, *((one.start, one.end) for one in finer)])))
+            self._send_plan(sender, tuple(merged([*differing, *((part.start, part.end) for part in finer)])))
         for page in pages(finer, PRINTS_PAGE):
             self.effects.send(sender, CompareMembers(compare.salt, page))
         for spans in pages(differing, SPANS_PAGE):
@@ -478,7 +483,7 @@ class Gossip(Part):
         found = self.shared.within(spans)
         if self._links.link_to(peer) is None or self._links.protocol(peer) < WHOLE_PLAN_FROM:
             return found
-        return tuple(one for one in found if not one.name.startswith(PLAN))
+        return tuple(version for version in found if not version.name.startswith(PLAN))
 
     def _send_plan(self, peer: str, spans: tuple[Range, ...]) -> None:
         """Exchange the whole plan first, as the comparison would bring the plan piece by piece (safety.md S40).
@@ -507,12 +512,16 @@ class Gossip(Part):
         for versions in self.shared.plan_within(message.plan_spans, set(message.documents)):
             self.effects.send(sender, Members((), (), versions))
         theirs = {member.peer: member.stamp for member in message.members}
-        newer = [m for m in self.members.within(message.spans) if m.peer not in theirs or m.stamp > theirs[m.peer]]
+        newer = [
+            member
+            for member in self.members.within(message.spans)
+            if member.peer not in theirs or member.stamp > theirs[member.peer]
+        ]
         for page in pages(newer, MEMBERS_PAGE):
             self.effects.send(sender, Members(page, ()))
-        if message.spans or message.members or not all(one.name.startswith(PLAN) for one in message.documents):
+        if message.spans or message.members or not all(version.name.startswith(PLAN) for version in message.documents):
             self._learned_documents()  # the plan comes ahead of the other documents
-        lacking = [one for one in self._piece(sender, message.spans) if one not in message.documents]
+        lacking = [version for version in self._piece(sender, message.spans) if version not in message.documents]
         for versions in pages(lacking, VERSIONS_PAGE):
             self.effects.send(sender, Members((), (), versions))
 

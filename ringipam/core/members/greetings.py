@@ -95,7 +95,9 @@ class Greetings:
             )
         if not self.foreign(hello):
             return None
-        shared = [str(one) for one in self._ranges.all if any(one.range.intersect(o.range) for o in hello.ranges)]
+        shared = [
+            str(mine) for mine in self._ranges.all if any(mine.range.intersect(theirs.range) for theirs in hello.ranges)
+        ]
         danger = f"both issue addresses of {' and '.join(shared)}, so two containers may get the same one. "
         return (
             f"{name} belongs to another ring (cluster {hello.cluster}, this host's is {self._own_ring}):"

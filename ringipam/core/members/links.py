@@ -259,6 +259,7 @@ class Links(Part):
             self._say_hello(self._by_peer[peer])
 
     def _say_hello(self, link: int) -> None:
+        before_ring = BeforeRing() if self.possession.cluster else self._told
         hello = Hello(
             PROTOCOL_MIN,
             PROTOCOL_MAX,
@@ -270,7 +271,7 @@ class Links(Part):
             self.settings.observes,
             self.history.boot,
             self.history.commits.nonce,
-            *(BeforeRing() if self.possession.cluster else self._told),
+            *before_ring,
             release=self.settings.release,
         )
         self.effects.emit(Send(link, hello, leads=True))
@@ -287,33 +288,51 @@ class Links(Part):
             raise PeerError(f"{hello.peer} says that it has a ring, and names no ranges")
         entry.peer = hello.peer
         if hello.peer == self.me:
-            # The list of peers to dial contains this host's own address (weave #1881).
-            self.dialler.dialled_itself(entry.dialled)
-            if hello.nonce not in ("", self.history.commits.nonce):
-                # An earlier process of this host would have no connection any more, so the sender is a copy (S13).
-                self.history.meet_copy(f"the host at {entry.host} has this host's identity")
-            self.effects.emit(Close(link, "this host dialled itself"))
+            self._met_itself(link, hello)
             return False
         is_named = self.dialler.answers_connect(hello.peer, entry.dialled)
-        is_new = hello.cluster not in ("", self.former.given_up, self.former.returns_to)
-        if is_named and is_new and self.dialler.is_changing_rings:
-            self.former.returns_to = hello.cluster  # the ring that it was to join may be gone
-            self.effects.put(keys.RETURNS_TO, hello.cluster)
+        if is_named:
+            self._follow_connect(hello)
         reason = self._greetings.objection(hello)
         if reason is not None:
-            here, there = bool(self.possession.cluster), bool(hello.cluster)
-            # The other host has to change, not this host, if it runs an older release. The same holds if it is in the
-            # ring that this host has given up, unless `connect` has named it.
-            is_left = there and hello.cluster == self.former.given_up and not (here and is_named)
-            is_older = here and hello.cluster == self.possession.cluster and hello.protocol_max < PROTOCOL_MIN
-            alone = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
-            foreign = hello.cluster if self._greetings.foreign(hello) else ""
-            refusal = _Refusal(reason, alone, self.effects.now, there and not here, foreign, hello.ranges)
-            self._refuse(link, hello.peer, refusal)
+            self._refuse(link, hello.peer, self._refusal_of(hello, reason, is_named=is_named))
             return False
         if self._puts_off(link, hello):
             self.effects.emit(Close(link, "this host tries its PEERs first"))
             return False
+        self._accept(link, hello)
+        return self._admit(link, hello)
+
+    def _met_itself(self, link: int, hello: Hello) -> None:
+        """Close a link whose other end has this peer's id."""
+        entry = self._links[link]
+        # The list of peers to dial contains this host's own address (weave #1881).
+        self.dialler.dialled_itself(entry.dialled)
+        if hello.nonce not in ("", self.history.commits.nonce):
+            # An earlier process of this host would have no connection any more, so the sender is a copy (S13).
+            self.history.meet_copy(f"the host at {entry.host} has this host's identity")
+        self.effects.emit(Close(link, "this host dialled itself"))
+
+    def _follow_connect(self, hello: Hello) -> None:
+        """A host that is changing rings turns to the ring of the peer that the latest `connect` has named."""
+        is_new = hello.cluster not in ("", self.former.given_up, self.former.returns_to)
+        if is_new and self.dialler.is_changing_rings:
+            self.former.returns_to = hello.cluster  # the ring that it was to join may be gone
+            self.effects.put(keys.RETURNS_TO, hello.cluster)
+
+    def _refusal_of(self, hello: Hello, reason: str, *, is_named: bool) -> _Refusal:
+        """Decide which of the two hosts has to change. `is_named` says whether `connect` has named the sender."""
+        here, there = bool(self.possession.cluster), bool(hello.cluster)
+        # The other host has to change, not this host, if it runs an older release. The same holds if it is in the
+        # ring that this host has given up, unless `connect` has named it.
+        is_left = there and hello.cluster == self.former.given_up and not (here and is_named)
+        is_older = here and hello.cluster == self.possession.cluster and hello.protocol_max < PROTOCOL_MIN
+        alone = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
+        foreign = hello.cluster if self._greetings.foreign(hello) else ""
+        return _Refusal(reason, alone, self.effects.now, there and not here, foreign, hello.ranges)
+
+    def _accept(self, link: int, hello: Hello) -> None:
+        entry = self._links[link]
         self.dialler.answered(hello.peer, entry.dialled, self.address_at(link, hello))
         entry.hello = hello
         if hello.has_leases and not self.possession.cluster:
@@ -323,7 +342,6 @@ class Links(Part):
         if self.possession.cluster and hello.cluster == self.possession.cluster:
             # The peer may have lost data. It must learn that before it gets any other message (safety.md S12).
             self._send(link, self.recall(hello.peer))
-        return self._admit(link, hello)
 
     def _puts_off(self, link: int, hello: Hello) -> bool:
         """Decide whether to try the PEERs before joining the ring of a host that has dialled in (safety.md S25).
@@ -339,7 +357,8 @@ class Links(Part):
         if entry.dialled or entry.hello is not None or address in peers:
             return False
         if not self.put_off:
-            self.put_off, self._peers_first_until_ms = name_of(hello.peer), self.effects.now + PEERS_FIRST_MS
+            self.put_off = name_of(hello.peer)
+            self._peers_first_until_ms = self.effects.now + PEERS_FIRST_MS
             self.dialler.add_target(address, configured=False, after_ms=PEERS_FIRST_MS)  # it may not dial again
         return self.effects.now < self._peers_first_until_ms
 
@@ -357,7 +376,8 @@ class Links(Part):
         # A removed peer would issue what others own by now, until gossip tells it of its removal (safety.md S12).
         contested = self.has_twins(peer) or owes_report or self.members.gone(peer)
         commit = replica.commit if (replica := self._replicas.known.get(peer)) is not None else 0
-        position, released = self.history.positions.get(peer), self.members.released_from(peer)
+        position = self.history.positions.get(peer)
+        released = self.members.released_from(peer)
         epoch = self.members.awaited[peer].epoch if released else 0
         documents = self.shared.hash_for_start(self.me)
         return Recall(position, contested, len(self.members), unreported, commit, epoch, released, documents)
@@ -382,9 +402,9 @@ class Links(Part):
     def other_ring(self) -> list[str] | None:
         """The dialled addresses at which hosts of another ring answered. None if no other ring was met."""
         foreign = [peer for peer, refusal in self._refusals.items() if refusal.foreign]
-        return (
-            [address for address, target in self.dialler.targets.items() if target.peer in foreign] if foreign else None
-        )
+        if not foreign:
+            return None
+        return [address for address, target in self.dialler.targets.items() if target.peer in foreign]
 
     def chosen_ring(self) -> str:
         """The other ring that has answered the latest `connect`, or ""."""
@@ -394,7 +414,11 @@ class Links(Part):
     def check_other_ring(self) -> None:
         """Raise RequestError unless it is clear which other ring is meant, and that ring fits this host's --iprange."""
         chosen = self.chosen_ring()
-        met = {peer: one for peer, one in self._refusals.items() if one.foreign and chosen in ("", one.foreign)}
+        met = {
+            peer: refusal
+            for peer, refusal in self._refusals.items()
+            if refusal.foreign and chosen in ("", refusal.foreign)
+        }
         advice = "run `ringipam connect HOST` with a host of the ring that stays, then repeat `rejoin`"
         if met and not chosen and (named := self.dialler.connected):
             if self.dialler.named in self.members or named == self.dialler.own_address:
@@ -402,7 +426,7 @@ class Links(Part):
             raise RequestError(f"no other ring has answered at {named}: {advice}")
         if met and not chosen and self.former.given_up:  # `rejoin` may have been repeated
             raise RequestError(f"this host has changed to another ring before. To move it again, {advice}")
-        if len(rings := {one.foreign: name_of(peer) for peer, one in met.items()}) > 1:
+        if len(rings := {refusal.foreign: name_of(peer) for peer, refusal in met.items()}) > 1:
             raise RequestError(f"{' and '.join(sorted(rings.values()))} belong to different rings: {advice}")
         offered = [refusal.ranges for refusal in met.values()]
         if offered and not any(set(self.settings.ranges) <= set(ranges) for ranges in offered):
@@ -509,7 +533,7 @@ class Links(Part):
         """Tell each of two processes with the same identity about the other."""
         entry = self._links[link]
         entry.challenge = 0
-        places = [self._links[one].host for one in (link, other)]
+        places = [self._links[number].host for number in (link, other)]
         text = f"two hosts run as {entry.peer}, at {places[0]} and {places[1]}"
         self.effects.log("error", text, entry.peer, "duplicate")
         for receiver, duplicate in ((link, other), (other, link)):

@@ -124,15 +124,14 @@ class Members(Membership):
 
     def note_released_from(self, coordinator: str) -> None:
         """Note the targets that have run. Their removal can become known by gossip, without the outcome (S10)."""
-        if new := [
-            peer for peer in self.released_from(coordinator) if not self.gone(peer) and peer not in self._running
-        ]:
+        released = self.released_from(coordinator)
+        if new := [peer for peer in released if not self.gone(peer) and peer not in self._running]:
             self._store_running([*self._running, *new])
 
     def note_stopped(self, peer: str) -> None:
         """A peer was removed once more or has left, or its host has become a new peer."""
         if peer in self._running:
-            self._store_running([one for one in self._running if one != peer])
+            self._store_running([running for running in self._running if running != peer])
 
     def _store_running(self, peers: list[str]) -> None:
         self._running = peers

@@ -18,6 +18,7 @@ from ringipam.core.events import Send
 from ringipam.core.members.links import Links
 from ringipam.core.part import Part
 from ringipam.core.passing import send_passing
+from ringipam.core.ring.rounding import divide_rounding_up
 from ringipam.core.state import State
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.links import Envelope
@@ -128,7 +129,7 @@ class Router(Part):
 
     def _few(self, target: str, neighbours: list[str]) -> list[str]:
         """The neighbours for a first message to `target`; all of them if an earlier message was not answered."""
-        enough = -(-LINKED_WANTED * len(self.members) // max(1, len(neighbours)))
+        enough = divide_rounding_up(LINKED_WANTED * len(self.members), max(1, len(neighbours)))
         if enough >= len(neighbours) or target in self._tried:
             return neighbours
         self._tried[target] = None

@@ -149,7 +149,7 @@ class SharedDocuments:
                 if at not in told or (use in HERE and use != told[at])
             }
             wanted = {further: write_needs([new])} if self.compared else {}
-        changes = {one: text for one, text in wanted.items() if self.contents.get(one, "") != text}
+        changes = {document: text for document, text in wanted.items() if self.contents.get(document, "") != text}
         with suppress(RequestError):  # there are too many names
             self.change(changes)
         return bool(changes)
@@ -157,7 +157,7 @@ class SharedDocuments:
     def _addresses_in(self, name: str) -> dict[int, str]:
         """The addresses in both documents of `tell_addresses`. `name` may be the name of either document."""
         name = name.removesuffix(FURTHER)
-        told, further = (read_needs(self.contents.get(one, "")) for one in (name, f"{name}{FURTHER}"))
+        told, further = (read_needs(self.contents.get(document, "")) for document in (name, f"{name}{FURTHER}"))
         return told | {at: use for at, use in further.items() if use == LOST or told.get(at) not in HERE}
 
     def _next(self, name: str, content: str, least: int) -> DocumentVersion:
@@ -171,7 +171,9 @@ class SharedDocuments:
         for version in self.documents.get(name, ()):
             for writer, number in (*version.seen, (version.writer, version.number)):
                 seen[writer] = max(number, seen.get(writer, 0))
-        return tuple(sorted((Seen(*one) for one in seen.items()), key=lambda one: one.number)[-REPLACED_MAX:])
+        replaced = [Seen(writer, number) for writer, number in seen.items()]
+        replaced.sort(key=lambda version: version.number)
+        return tuple(replaced[-REPLACED_MAX:])
 
     def rivals(self, name: str) -> list[str]:
         """The different contents that a document was given at the same time. The first content is in effect."""
@@ -180,8 +182,11 @@ class SharedDocuments:
     def hash_of(self, kinds: tuple[str, ...], writer: str = "") -> bytes:
         """A hash of the documents of these kinds. With `writer`, only documents with a version by that peer count."""
         if (kinds, writer) not in self._hashes:
-            found = (one for one in self.documents.items() if one[0].startswith(kinds))
-            known = sorted(one for one in found if any(writer in ("", version.writer) for version in one[1]))
+            known = sorted(
+                (name, versions)
+                for name, versions in self.documents.items()
+                if name.startswith(kinds) and any(writer in ("", version.writer) for version in versions)
+            )
             self._hashes[kinds, writer] = blake2b(repr(known).encode(), digest_size=8).digest()
         return self._hashes[kinds, writer]
 
@@ -196,7 +201,9 @@ class SharedDocuments:
         self, spans: Iterable[Range], known: Container[DocumentVersion] = ()
     ) -> list[tuple[DocumentVersion, ...]]:
         """Like `within`, for the versions of the plan that a host may lack. Each tuple is for one message."""
-        return _pages([one for one in self.within(spans) if one.name.startswith(PLAN) and one not in known])
+        return _pages(
+            [version for version in self.within(spans) if version.name.startswith(PLAN) and version not in known]
+        )
 
     def within(self, spans: Iterable[Range]) -> tuple[DocumentVersion, ...]:
         """All versions of the documents in these ranges of positions."""
@@ -254,16 +261,18 @@ class SharedDocuments:
         return self.counted >= DOCUMENTS_MAX
 
     def _keep(self, name: str, versions: tuple[DocumentVersion, ...]) -> None:
-        self._machines += name.startswith(MANY) and name not in self.documents
+        if name.startswith(MANY) and name not in self.documents:
+            self._machines += 1
         self.documents[name] = versions
-        self._hashes = {key: one for key, one in self._hashes.items() if not name.startswith(key[0])}
+        self._hashes = {key: digest for key, digest in self._hashes.items() if not name.startswith(key[0])}
         self._members.roster.put_entry(name, repr(versions))
         self.contents.pop(name, None)
         if versions[0].content:
             self.contents[name] = versions[0].content
         kind, _, own = name.partition("/")
         if kind == MACHINES[:-1]:
-            former, machine = self.machines.pop(own, None), read_machine(versions[0].content)
+            former = self.machines.pop(own, None)
+            machine = read_machine(versions[0].content)
             if former is not None and self.machine_of_mac.get(former.mac) == own:
                 del self.machine_of_mac[former.mac]
             if machine is not None:
@@ -276,7 +285,8 @@ class SharedDocuments:
         elif kind == ADDING[:-1]:
             self._adding[own] = read_subnets(versions[0].content)
         elif kind == NEEDS[:-1]:
-            peer, needs = own.removesuffix(FURTHER), self._addresses_in(name)
+            peer = own.removesuffix(FURTHER)
+            needs = self._addresses_in(name)
             self.lost[peer] = frozenset(at for at, use in needs.items() if use == LOST)
             self.needs[peer] = needs | dict.fromkeys(self.lost[peer], OWN)
             self.needs_changes += 1
@@ -323,7 +333,7 @@ class SharedDocuments:
 
     def may_be_added(self, address: int) -> bool:
         """Whether a member may have added a range with this address."""
-        found = (peer for peer, ranges in self._adding.items() if any(address in one.range for one in ranges))
+        found = (peer for peer, ranges in self._adding.items() if any(address in cidr.range for cidr in ranges))
         return not all(map(self._members.gone, found))
 
     def machine_named(self, text: str) -> str:
@@ -405,23 +415,30 @@ class SharedDocuments:
         if f"{NAMESAKES}{name}" in self.contents:
             return ""
         alive = (self._me, *filter(self._members.reachable, self._members.others()))
-        return next((one for one in alive if name_of(one) == name and not self._may_run_beside(one, peer)), "")
+        return next(
+            (
+                successor
+                for successor in alive
+                if name_of(successor) == name and not self._may_run_beside(successor, peer)
+            ),
+            "",
+        )
 
-    def _may_run_beside(self, one: str, other: str) -> bool:
+    def _may_run_beside(self, successor: str, former: str) -> bool:
         """Whether two peers of one name may both be running.
 
         A host of release 0.1 has a peer for each address family. A newcomer only sees that neither peer was heard.
         """
-        known = filter(None, map(self._members.get, (one, other)))
-        return one in self._members.not_upgraded or not any(member.incarnation for member in known)
+        known = (member for peer in (successor, former) if (member := self._members.get(peer)))
+        return successor in self._members.not_upgraded or not any(member.incarnation for member in known)
 
     def has_named_former(self, peer: str) -> bool:
         """Whether this peer has announced that it has restored leases of `peer`."""
-        return any(one.writer == self._me for one in self.seen(f"{FORMER}{peer}"))
+        return any(seen.writer == self._me for seen in self.seen(f"{FORMER}{peer}"))
 
     def was_restored_by(self, peer: str) -> bool:
         """Whether `peer` has announced that it has restored leases of this peer."""
-        return any(one.writer == peer for one in self.seen(f"{FORMER}{self._me}"))
+        return any(seen.writer == peer for seen in self.seen(f"{FORMER}{self._me}"))
 
     def has_run_again(self, peer: str) -> bool:
         """Whether a former peer of this host has run since its leases were restored.
@@ -439,8 +456,8 @@ class SharedDocuments:
             for name, other in self._contested.items()
         ]
         return found + [
-            f"the pools {one} and {other} overlap: correct that with `ringipam apply`"
-            for one, other in overlaps(self.pools.all)
+            f"the pools {name} and {other} overlap: correct that with `ringipam apply`"
+            for name, other in overlaps(self.pools.all)
         ]
 
     def _is_contested(self, name: str) -> bool:
@@ -461,9 +478,9 @@ class SharedDocuments:
 def _pages(versions: list[DocumentVersion]) -> list[tuple[DocumentVersion, ...]]:
     """Divide versions into messages. If the plan needs several messages, its pools come first."""
     size = TOGETHER_MAX
-    if len(versions) > size and any(one.name.startswith(PLAN) for one in versions):
+    if len(versions) > size and any(version.name.startswith(PLAN) for version in versions):
         size = PLAN_TOGETHER_MAX
-        versions = sorted(versions, key=lambda one: (not one.name.startswith("pool/"), not one.content))
+        versions = sorted(versions, key=lambda version: (not version.name.startswith("pool/"), not version.content))
     return [tuple(versions[at : at + size]) for at in range(0, len(versions), size)]
 
 

@@ -342,7 +342,7 @@ TESTED = (
         "S13",
         "greetings-of-twins-ignored",
         "A host does not notice the greeting of another one with its identity.",
-        Edit(Links.greeted, 'if hello.nonce not in ("", self.history.commits.nonce):', "if False:"),
+        Edit(Links._met_itself, 'if hello.nonce not in ("", self.history.commits.nonce):', "if False:"),
     ),
     caught_by_tests(
         "S25",
