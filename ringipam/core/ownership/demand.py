@@ -55,9 +55,10 @@ class Demand(Part):
             self._share.note_use(issuable)
         minimum = max(PREFETCH_BELOW, sum(used) // 2)
         space = self.table.space
-        if space.taken_total + minimum <= self._used_up_at.get(issuable, 0) or used[0] % max(
-            1, minimum // FRAGMENTS_COUNTED
-        ):
+        if space.taken_total + minimum <= self._used_up_at.get(issuable, 0):
+            return
+        count_every = max(1, minimum // FRAGMENTS_COUNTED)
+        if used[0] % count_every:
             return
         free = 0
         for piece in self.pools.available(issuable):
@@ -70,8 +71,9 @@ class Demand(Part):
 
     def ask_for_free(self, wanted: Iterable[Range]) -> None:
         """Ask other hosts before a request gets a resting address, whose former holder may not have stopped (S20)."""
-        for issuable in wanted if self.settings.prefetch else ():
-            self._searches.prefetch_at_once(issuable, self.of(issuable))
+        if self.settings.prefetch:
+            for issuable in wanted:
+                self._searches.prefetch_at_once(issuable, self.of(issuable))
 
     def awaits_free(self, wanted: Iterable[Range], until_ms: int) -> bool:
         """Whether a request still waits for the answers to `ask_for_free`."""
@@ -89,8 +91,8 @@ class Demand(Part):
         ranges = self.ranges.prefetched if able else ()
         awaits_share = self._share.ask_for_first()
         count = self.table.space.count
-        wanted = [(one, pieces) for one in ranges if (pieces := self.pools.available(one))]
-        empty = [one for one, pieces in wanted if not any(count(*piece, at_most=1) for piece in pieces)]
+        wanted = [(issuable, pieces) for issuable in ranges if (pieces := self.pools.available(issuable))]
+        empty = [issuable for issuable, pieces in wanted if not any(count(*piece, at_most=1) for piece in pieces)]
         self._retry.at(self.effects.now + PREFETCH_RETRY_MS if empty else NEVER)
         for issuable in empty:
             if issuable not in awaits_share:
@@ -104,8 +106,9 @@ class Demand(Part):
     def _next_window(self) -> None:
         self._used = {issuable: [0, count] for issuable, (count, _) in self._used.items() if count}
         self._used_up_at = {issuable: at for issuable, at in self._used_up_at.items() if issuable in self._used}
-        for issuable in self._used if self.settings.prefetch else ():
-            if share := self._share.further(issuable):
-                self._searches.prefetch(issuable, share)
+        if self.settings.prefetch:
+            for issuable in self._used:
+                if share := self._share.further(issuable):
+                    self._searches.prefetch(issuable, share)
         if not self._used:
             self._window.stop()

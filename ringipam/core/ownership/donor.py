@@ -132,7 +132,8 @@ class Donor(Part):
 
     def _is_small_share(self, block: Range) -> bool:
         """Whether a block is a small part of the free space here."""
-        within, enough = self.ranges.of(block.start), EXACT_SHARE * block.size
+        within = self.ranges.of(block.start)
+        enough = EXACT_SHARE * block.size
         return within is not None and self.table.space.count(*within.range, at_most=enough) >= enough
 
     def _give_some(self, asker: str, request: SpaceRequest) -> None:
@@ -356,7 +357,7 @@ class Donor(Part):
             for at in (fragment.start - 1, fragment.end)
             if at in ALL_ADDRESSES
         ]
-        for lo, hi in sorted(beside, key=lambda each: each.size, reverse=True):
+        for lo, hi in sorted(beside, key=lambda neighbour: neighbour.size, reverse=True):
             owner = self.possession.ring.at(lo).owner
             if hi - lo > fragment.size and self.members.reachable(owner) and self.eligible(owner):
                 return owner

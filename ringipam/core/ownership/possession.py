@@ -12,7 +12,7 @@ An address that this peer owns is in one of three states:
 * **In conflict**, if another peer claims or uses the address too. The conflict ends when an operator resolves it, or
   when the peer that reported it claims the address.
 
-Every change of the ring goes through `join`. `follower` is told at once what this peer has gained or lost.
+Every change of the ring goes through `join`. `listener` is told at once what this peer has gained or lost.
 """
 
 from __future__ import annotations
@@ -160,13 +160,13 @@ class Possession:
         """
         if not self._settings.verify:
             return False
-        heard = (one for one in self.ring.owners() if one == self._me or one in self._members.heard_ms)
+        heard = (owner for owner in self.ring.owners() if owner == self._me or owner in self._members.heard_ms)
         return all(map(self._members.gone, heard))
 
     def complete(self, *ranges: Cidr) -> bool:
         """Whether an owner is known for every address of these ranges, or of all ranges if none is given."""
         return bool(self.cluster) and all(
-            claim.owner for one in ranges or self._ranges.all for claim in self.ring.columns(*one.range)[1]
+            claim.owner for cidr in ranges or self._ranges.all for claim in self.ring.columns(*cidr.range)[1]
         )
 
     # ── changes of the ring ──────────────────────────────────────────────────────────────────────
@@ -207,8 +207,8 @@ class Possession:
         for changed in joined.changed:
             self._apply_change(changed, source, rests)
         self._effects.retry_requests = True
-        owners = dict.fromkeys(new.owner for *_, new in joined.changed)
-        self._members.learn_names(filter(None, owners), source, owners=True)  # a removal must ask every owner (S4)
+        owners = dict.fromkeys(new.owner for *_, new in joined.changed if new.owner)
+        self._members.learn_names(owners, source, owners=True)  # a removal must ask every owner (S4)
         if rumour is not None:
             self._members.rumours.add(rumour, source)
         elif len(joined.segments) <= RUMOUR_SEGMENTS_MAX:
@@ -217,7 +217,7 @@ class Possession:
     def _note_ties(self, ties: tuple[Changed, ...], source: str) -> None:
         """Record a conflict where two owners have claims of the same version, and send the losing claim to the winner.
 
-        Otherwise the winner would go on to issue the addresses, as rumours carry only claims that have won (S34).
+        Otherwise the winner would go on to issue the addresses, as rumours carry only claims that have won.
         """
         lost: dict[str, list[Segment]] = {}
         for start, end, old, new in ties:
@@ -233,21 +233,23 @@ class Possession:
 
         Claims for a new range may arrive before the range itself. Anti-entropy sends them again later.
         """
-        ranges = [one.range for one in (*self._ranges.all, *self._ranges.proposed)]
+        ranges = [cidr.range for cidr in (*self._ranges.all, *self._ranges.proposed)]
         for segment in segments:
             start, end, claim = segment
             if not claim.owner or any(lo <= start and end <= hi for lo, hi in ranges):
                 yield segment
             else:
-                parts = filter(None, (one.intersect(Range(start, end)) for one in ranges))
-                yield from (Segment(*part, claim) for part in parts)
+                for span in ranges:
+                    if part := span.intersect(Range(start, end)):
+                        yield Segment(*part, claim)
 
     def _apply_change(self, changed: Changed, source: str, rests: tuple[Rest, ...] | None) -> None:
         """Update possession for one changed range of the ring."""
         start, end, old, new = changed
         self._effects.moved.append((Range(start, end), new.owner))
         self.epoch = max(self.epoch, new.epoch)
-        mine, suspended = old.owner == self._me, list(self.suspended.within(start, end))
+        mine = old.owner == self._me
+        suspended = list(self.suspended.within(start, end))
         if mine and source != self._me:
             # Suspended parts are no conflict: this peer does not possess them, so a removal may take them over (S8).
             for piece in difference([(start, end)], suspended):
@@ -276,9 +278,10 @@ class Possession:
                 is_unused = new.version == 1 and (new.epoch == 0 or new.writer == self._me)
                 rests = () if is_unused else (self._full_rest(start, end, strict=taken),)
                 if rests and not taken and self._effects.now < self._asked_until_ms:
-                    rests += tuple(self._full_rest(*one, strict=True) for one in self._asked_for.within(start, end))
+                    rests += tuple(self._full_rest(*asked, strict=True) for asked in self._asked_for.within(start, end))
             self._asked_for.discard(start, end)
-            for piece in suspended if mine else [Range(start, end)]:
+            gained = suspended if mine else [Range(start, end)]
+            for piece in gained:
                 self.listener.gained(*piece, rests)
 
     def note_asked(self, wanted: Range) -> None:
@@ -407,14 +410,18 @@ class Possession:
 
     def count_withheld(self, start: int, end: int) -> int:
         """How many addresses of `[start, end)` wait until another host knows their range or takeover (S10, S26)."""
-        return sum(one.end - one.start for one in self._suspended_within(start, end) if one.claim.writer == self._me)
+        return sum(
+            segment.end - segment.start
+            for segment in self._suspended_within(start, end)
+            if segment.claim.writer == self._me
+        )
 
     def awaits_round(self, start: int, end: int) -> bool:
         """Whether addresses of `[start, end)` are suspended until a range is stored, or a running removal ends."""
         pledges = self._members.pledges.items()
-        running = (one.targets for peer, one in pledges if peer == self._me or self._members.reachable(peer))
+        running = (pledge.targets for peer, pledge in pledges if peer == self._me or self._members.reachable(peer))
         writers = {self._me}.union(*running)
-        return any(one.claim.writer in writers for one in self._suspended_within(start, end))
+        return any(segment.claim.writer in writers for segment in self._suspended_within(start, end))
 
     def _suspended_within(self, start: int, end: int) -> list[Segment]:
         return [segment for piece in self.suspended.within(start, end) for segment in self.ring.segments(*piece)]

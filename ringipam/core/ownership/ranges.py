@@ -67,9 +67,9 @@ class Ranges:
 
     def learn(self, ranges: Iterable[Cidr]) -> bool:
         """Store new ranges. Return whether there were any."""
-        new = [one for one in ranges if self.clash(one.range) is None][: RANGES_MAX - len(self.all)]
-        for one in new:
-            self._effects.change(PutRange(one))
+        new = [cidr for cidr in ranges if self.clash(cidr.range) is None][: RANGES_MAX - len(self.all)]
+        for cidr in new:
+            self._effects.change(PutRange(cidr))
         if new:
             self._set((*self.all, *new))
             self._effects.retry_requests = True
@@ -78,7 +78,7 @@ class Ranges:
     @property
     def not_added(self) -> str | None:
         """A range that an operator wanted before an upgrade, and has to add now."""
-        return None if self._not_added in [str(one) for one in self.all] else self._not_added
+        return None if self._not_added in [str(cidr) for cidr in self.all] else self._not_added
 
     def propose(self, new: Cidr | None) -> None:
         self.proposed = () if new is None else (new,)
@@ -92,7 +92,7 @@ class Ranges:
     def may_contain(self, address: int) -> bool:
         """Whether an address lies in a range, or in a range that is being added."""
         added = (self.promised is not None and address in self.promised) or self.promised_by_others(address)
-        return added or self.of(address) is not None or any(address in one.range for one in self.proposed)
+        return added or self.of(address) is not None or any(address in cidr.range for cidr in self.proposed)
 
     def enter_ring(self, ranges: Iterable[Cidr]) -> None:
         """Replace the ranges by those of the ring that this host joins or forms."""
@@ -100,55 +100,55 @@ class Ranges:
         self.learn(ranges)
 
     def _set(self, ranges: Iterable[Cidr]) -> None:
-        self.all = tuple(sorted(ranges, key=lambda one: one.start))
-        self._spans = tuple((*one.range, one) for one in self.all)
+        self.all = tuple(sorted(ranges, key=lambda cidr: cidr.start))
+        self._spans = tuple((*cidr.range, cidr) for cidr in self.all)
         self._extents.clear()
-        family = min((one.family for one in self.all), default=4)
-        open_ = [one for one in self.all if one not in self._pools.closed]
-        if all(one.family != family for one in open_):
+        family = min((cidr.family for cidr in self.all), default=4)
+        open_ = [cidr for cidr in self.all if cidr not in self._pools.closed]
+        if all(cidr.family != family for cidr in open_):
             # Operators have closed all of them at the same time. Requests are told why they get nothing.
-            open_ = [one for one in self.all if one.family == family or one in open_]
+            open_ = [cidr for cidr in self.all if cidr.family == family or cidr in open_]
         self._subnet = None if self.is_closed(self._launched_with) else self._launched_with
         pools = {pool.subnet for pool in self._pools.all.values()}
         if self._subnet is not None:
-            pools = {one for one in pools if not one.range.intersect(self._subnet.range)}
+            pools = {subnet for subnet in pools if not subnet.range.intersect(self._subnet.range)}
         first = by_preference(open_, pools)
-        self.preferred = (*first, *(one for one in self.all if one not in first))
-        self.last = tuple(one for one in open_ if one in pools)
+        self.preferred = (*first, *(cidr for cidr in self.all if cidr not in first))
+        self.last = tuple(cidr for cidr in open_ if cidr in pools)
         self.default = (
-            tuple(Source(one, pooled=True) for one in first if one.family == family)
+            tuple(Source(cidr, pooled=True) for cidr in first if cidr.family == family)
             if self._subnet is None
             else self._parts(Source(self._subnet))
         )
         parts = [self.issuable(source) for source in self.default]
         default = [part for part in parts if part.start < part.end]
-        self.prefetched = (*default, *(one.issuable for one in open_ if not any(map(one.range.covers, default))))
-        self.reserved = {one: difference([one.range], [one.issuable, *default]) for one in self.all}
+        self.prefetched = (*default, *(cidr.issuable for cidr in open_ if not any(map(cidr.range.covers, default))))
+        self.reserved = {cidr: difference([cidr.range], [cidr.issuable, *default]) for cidr in self.all}
 
     def is_closed(self, subnet: Cidr | None) -> bool:
         """Whether a subnet has addresses of the ranges, and all of them are draining or retired."""
-        within = [one for one in self.all if subnet is not None and one.range.intersect(subnet.range)]
-        return bool(within) and all(one in self._pools.closed for one in within)
+        within = [cidr for cidr in self.all if subnet is not None and cidr.range.intersect(subnet.range)]
+        return bool(within) and all(cidr in self._pools.closed for cidr in within)
 
     def of(self, address: int) -> Cidr | None:
         """The range that contains an address."""
-        for start, end, one in self._spans:
+        for start, end, cidr in self._spans:
             if start <= address < end:
-                return one
+                return cidr
         return None
 
     def contain(self, subnet: Cidr) -> bool:
         """Whether a subnet lies inside one of the ranges."""
-        return any(one.range.covers(subnet.range) for one in self.all)
+        return any(cidr.range.covers(subnet.range) for cidr in self.all)
 
     def cover(self, segments: Iterable[Segment]) -> bool:
         """Whether all owned segments lie in known ranges. If not, a new range has not arrived yet."""
         owned = [Range(start, end) for start, end, claim in segments if claim.owner]
-        return not difference(owned, [one.range for one in (*self.all, *self.proposed)])
+        return not difference(owned, [cidr.range for cidr in (*self.all, *self.proposed)])
 
     def clash(self, new: Range) -> Cidr | None:
         """A known range that overlaps `new`."""
-        return next((one for one in self.all if one.range.intersect(new)), None)
+        return next((cidr for cidr in self.all if cidr.range.intersect(new)), None)
 
     def issuable(self, source: Source) -> Range:
         """The addresses of a source that may be issued. They lie in one of the ranges, even if the subnet is larger."""
@@ -162,7 +162,7 @@ class Ranges:
             if source.span is not None:
                 whole = wanted if source.subnet.size > 2 else source.subnet.range
                 wanted = source.span.intersect(whole) or Range(wanted.start, wanted.start)
-            within = next((one.range for one in self.all if one.range.intersect(wanted)), ALL_ADDRESSES)
+            within = next((cidr.range for cidr in self.all if cidr.range.intersect(wanted)), ALL_ADDRESSES)
             found = source.subnet.range, wanted.intersect(within) or Range(wanted.start, wanted.start)
             if len(self._extents) >= RANGES_MAX:
                 self._extents.clear()
@@ -176,12 +176,15 @@ class Ranges:
             if verb.span is None and not verb.avoid and not is_lasting:
                 return self.default
             return tuple(
-                Source(one.subnet, verb.span or one.span, verb.avoid, one.pooled or is_lasting) for one in self.default
+                Source(source.subnet, verb.span or source.span, verb.avoid, source.pooled or is_lasting)
+                for source in self.default
             )
         first = Source(verb.subnet, verb.span, verb.avoid, pooled=bool(verb.pool) or is_lasting)
         sources: Iterable[Source] = first, *verb.instead
         if verb.is_implied:
-            sources = (one._replace(pooled=one.pooled or not self.names_block(verb, one.subnet)) for one in sources)
+            sources = (
+                source._replace(pooled=source.pooled or not self.names_block(verb, source.subnet)) for source in sources
+            )
         return tuple(part for source in sources for part in self._parts(source))
 
     def names_block(self, verb: Allocate | ClaimAddress, subnet: Cidr) -> bool:
@@ -201,7 +204,7 @@ class Ranges:
         wanted = source.span or source.subnet.issuable
         if source.subnet != self._subnet:
             return (source,) if self.contain(source.subnet) else ()
-        parts = (one.range.intersect(wanted) for one in self.all)
+        parts = (cidr.range.intersect(wanted) for cidr in self.all)
         return tuple(source._replace(span=part) for part in parts if part is not None)
 
     def with_blocks(self, subnet: Cidr | None, prefix_len: int) -> tuple[Cidr, ...]:
@@ -209,7 +212,7 @@ class Ranges:
         if subnet is not None and not self.contain(subnet):
             return ()
         within = self.preferred if subnet is None else (subnet,)
-        return tuple(one for one in within if one.prefix_len <= prefix_len <= one.bits - 2)
+        return tuple(cidr for cidr in within if cidr.prefix_len <= prefix_len <= cidr.bits - 2)
 
     def __str__(self) -> str:
         return " or ".join(map(str, self.all))

@@ -22,6 +22,7 @@ from ringipam.core.members.routing import Router
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.fingerprint import fingerprint
 from ringipam.core.ring.ring import Ring
+from ringipam.core.ring.rounding import divide_rounding_up
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
@@ -160,7 +161,7 @@ class Searches(Part):
 
     def awaited_at_once(self, wanted: Range) -> int:
         """How many donors of `prefetch_at_once` have not answered yet."""
-        return sum(bool(key.donor and key.wanted == wanted and one.asked) for key, one in self._searches.items())
+        return sum(bool(key.donor and key.wanted == wanted and search.asked) for key, search in self._searches.items())
 
     @property
     def under_way(self) -> int:
@@ -210,7 +211,8 @@ class Searches(Part):
             if owner == self.me or not self.members.reachable(owner):
                 continue
             for start, end in self.possession.ring.ranges_of(owner, *within):
-                first, count = -(-start // size), end // size - -(-start // size)
+                first = divide_rounding_up(start, size)
+                count = end // size - first
                 if count > 0:
                     for number in (count - 1, self.rng.below(count)):
                         found[Range((first + number) * size, (first + number + 1) * size)] = None
@@ -225,7 +227,8 @@ class Searches(Part):
 
     def _free_at(self, peer: str, wanted: Range) -> int:
         """The free space that a peer reported, as far as it can lie in `wanted`. Without a report, all that it owns."""
-        owned, member = self.owners(wanted).others.get(peer, 0), self.members.get(peer)
+        owned = self.owners(wanted).others.get(peer, 0)
+        member = self.members.get(peer)
         return min(member.free_in(self.ranges.of(wanted.start), owned), owned) if member else owned
 
     def _choose(self, wanted: Range, candidates: list[str], want: int) -> str | None:
@@ -335,7 +338,9 @@ class Searches(Part):
         for key, search in list(self._searches.items()):
             if key.urgent:
                 self._advance(search)
-                for until_ms in (search.paused_until_ms, *search.retry_ms.values()) if search.asked is None else ():
+                if search.asked is not None:
+                    continue
+                for until_ms in (search.paused_until_ms, *search.retry_ms.values()):
                     if until_ms > self.effects.now:
                         self._timer.within(until_ms - self.effects.now)
             elif search.asked is None and search.prefetch_ms <= self.effects.now:
