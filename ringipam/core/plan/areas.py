@@ -39,21 +39,21 @@ def areas_of(ranges: Ranges, pools: Pools) -> list[Area]:
     """All ranges and pools, in the order of their addresses. A range comes before its pools."""
 
     def area(pool: str, cidr: Cidr, whole: list[Range], holes: list[Range]) -> Area:
-        state = next((state for one, state in pools.closed.items() if cidr.start in one.range), None)
+        state = next((state for closed, state in pools.closed.items() if cidr.start in closed.range), None)
         is_closed = state == RETIRED or cidr in pools.closed
         issuable = [] if is_closed else difference(whole, [*holes, *ranges.excluded.within(*cidr.range)])
         return Area(pool, cidr, tuple(issuable), tuple(difference(whole, issuable)), state)
 
     def found() -> Iterator[Area]:
         named = [pool.subnet.range for pool in pools.all.values()]
-        for one in ranges.all:
-            if rest := difference([one.range], named):
-                yield area("", one, rest, ranges.reserved[one])
+        for cidr in ranges.all:
+            if rest := difference([cidr.range], named):
+                yield area("", cidr, rest, ranges.reserved[cidr])
         for name, pool in pools.all.items():
             whole = [pool.subnet.range]
             yield area(name, pool.subnet, whole, [*difference(whole, [pool.subnet.issuable]), *pool.never_issued])
 
-    return sorted(found(), key=lambda one: (one.cidr.start, one.cidr.prefix_len, one.pool))
+    return sorted(found(), key=lambda area: (area.cidr.start, area.cidr.prefix_len, area.pool))
 
 
 def cut_down(room: int, *counts: int) -> list[int]:

@@ -76,7 +76,7 @@ class Census:
             self._router.unanswered(peer)
         self._is_asking = False
         self._next_ms = self._state.effects.now + min(PAUSE_MS_MAX, PAUSE_PER_HOST_MS * asked)
-        self._answers = {peer: one for peer, one in self._answers.items() if not self._state.members.gone(peer)}
+        self._answers = {peer: answer for peer, answer in self._answers.items() if not self._state.members.gone(peer)}
         self._done()
 
     def of(self, peer: str) -> Figures:
@@ -85,7 +85,8 @@ class Census:
         member, record_ms = members.get(peer), members.usage_ms.get(peer)
         if peer in self._answers:
             usage, at_ms = self._answers[peer]
-            age_ms, is_later = self._state.effects.now - at_ms, record_ms is None or record_ms <= at_ms
+            age_ms = self._state.effects.now - at_ms
+            is_later = record_ms is None or record_ms <= at_ms
             if age_ms < FRESH_MS or (is_later and (age_ms < KEPT_MS or not members.reachable(peer))):
                 return Figures(usage, at_ms)
         return Figures(member.usage if member else (), record_ms)

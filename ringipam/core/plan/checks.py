@@ -24,9 +24,11 @@ class PlanChecks(Part):
                     raise InUseError(f"group {name}: {address_text(address)} is used by {user}")
 
     def check_not_retired(self, plan: Plan) -> None:
-        for one, state in self.pools.closed.items():
-            for entry in plan.entries_within(one) if state == RETIRED else ():
-                raise OutOfRangeError(f"{entry} lies in the retired range {one}: see `ringipam range restore --help`")
+        for cidr, state in self.pools.closed.items():
+            if state != RETIRED:
+                continue
+            for entry in plan.entries_within(cidr):
+                raise OutOfRangeError(f"{entry} lies in the retired range {cidr}: see `ringipam range restore --help`")
 
     def check_not_routed(self, routed: Iterable[int]) -> None:
         """Refuse new virtual addresses that a container has by its routes, also if its host does not answer."""
@@ -39,7 +41,9 @@ class PlanChecks(Part):
 
 def why_not_plan(address: int, leases: Iterable[Lease], use: str, *, is_virtual: bool) -> InUseError | None:
     """Return why an address with these leases cannot get a `use`. A claimed device can be a pool's router."""
-    for lease in (one for one in leases if one.class_ != GROUP):
+    for lease in leases:
+        if lease.class_ == GROUP:
+            continue
         if is_virtual or is_no_router(lease) or lasting_class(lease.id):
             text = f"{address_text(address)} cannot be {use}: {holder_text(lease)} on {lease.host} has it"
             return InUseError(text, holder={"id": lease.id, "host": lease.host})

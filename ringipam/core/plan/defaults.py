@@ -42,7 +42,7 @@ class Defaults(Part):
         has_plan = self.shared.compared or (self.possession.complete() and not self.members.others())
         is_settled = has_plan or len(self.ranges.all) < 2 or self.effects.now >= self._settled_ms
         closed = self.pools.closed
-        ranges = tuple(one for one in self.ranges.preferred if one not in closed)
+        ranges = tuple(cidr for cidr in self.ranges.preferred if cidr not in closed)
         answer = Preferred(self.subnets(), ranges or self.ranges.preferred, is_settled, tuple(closed), self.ranges.all)
         self.effects.reply(request, answer)
 
@@ -55,13 +55,13 @@ class Defaults(Part):
         if len(subnets) < 2:
             return subnets
         taken = {pool.subnet for pool in self.pools.all.values() if not pool.managed}
-        taken.update(lease.block for one in subnets if (lease := self.leases.block_over(one.start)) is not None)
-        return tuple(one for one in subnets if one not in taken) or subnets
+        taken.update(lease.block for subnet in subnets if (lease := self.leases.block_over(subnet.start)) is not None)
+        return tuple(subnet for subnet in subnets if subnet not in taken) or subnets
 
     def note_changes(self) -> None:
         """Call this after the ranges or the pools may have changed."""
-        for one in self.ranges.last:
-            if one.start < self.ranges.preferred[0].start and (key := str(one)) not in self._passed:
+        for cidr in self.ranges.last:
+            if cidr.start < self.ranges.preferred[0].start and (key := str(cidr)) not in self._passed:
                 self._passed[key] = self.leases.last
                 self.effects.put(keys.PASSED_OVER.of(key), self.leases.last)
 
@@ -78,7 +78,9 @@ class Defaults(Part):
         leases = self.leases.by_number
         if former not in self._earlier:
             earlier = map(leases.get, leases.irange(maximum=self._passed.get(str(former), "")))
-            self._earlier[former] = [one.lease for one in earlier if one.class_ == CONTAINER and one.at in former.range]
+            self._earlier[former] = [
+                lease.lease for lease in earlier if lease.class_ == CONTAINER and lease.at in former.range
+            ]
         numbers = self._earlier[former]
         while numbers and numbers[-1] not in leases:
             numbers.pop()

@@ -113,7 +113,7 @@ class Planner(Part):
             raise NotReadyError("there is no ring yet whose hosts could share a plan: `ringipam prime` forms it")
         for name, pool in verb.plan.pool.items():
             if pool.unique_by == "routes":
-                if any(one.range.intersect(pool.subnet.range) for one in self.ranges.all):
+                if any(cidr.range.intersect(pool.subnet.range) for cidr in self.ranges.all):
                     raise OutOfRangeError(f"pool {name}: {pool.cidr} overlaps {self.ranges}, which the ring manages")
             elif not self.ranges.contain(pool.subnet):
                 raise OutOfRangeError(
@@ -137,10 +137,11 @@ class Planner(Part):
             hosts = (text if text in tags else host_meant(self.members, text) for text in entry.hosts)
             return replace(entry, hosts=tuple(hosts))
 
-        groups = {name: replace(one, prefer=host_meant(self.members, one.prefer)) for name, one in plan.group.items()}
-        return Plan(
-            {name: exact(one) for name, one in plan.pool.items()}, {name: exact(one) for name, one in groups.items()}
-        )
+        groups = {
+            name: replace(group, prefer=host_meant(self.members, group.prefer)) for name, group in plan.group.items()
+        }
+        pools = {name: exact(pool) for name, pool in plan.pool.items()}
+        return Plan(pools, {name: exact(group) for name, group in groups.items()})
 
     def _new_virtual(self, plan: Plan) -> list[int]:
         return [at for group in plan.group.values() for at, *_ in group.placed if at not in self.shared.group_at]
@@ -199,7 +200,8 @@ class Planner(Part):
 
         def found(address: int, leases: list[Lease], missing: set[str]) -> None:
             use = left.pop(address)
-            silent.update(missing if address in virtual else ())
+            if address in virtual:
+                silent.update(missing)
             if refusal := why_not_plan(address, leases, use, is_virtual=address in virtual):
                 self._requests.answer(request, refusal)
             elif not left and is_last:

@@ -71,7 +71,7 @@ class Pools:
             for pool in pools.values()
             for span in (pool.never_issued if pool.admits(self._tags) else (pool.subnet.range,))
         ]
-        self.retired = tuple(one.range for one, state in self.closed.items() if state == RETIRED)
+        self.retired = tuple(cidr.range for cidr, state in self.closed.items() if state == RETIRED)
         self.never_issued = tuple(merged((*spans, *self._virtual, *self.retired)))
         self._restricts = bool(pools or self._virtual or self.closed)
         self._unavailable.clear()
@@ -87,7 +87,7 @@ class Pools:
 
     def closed_at(self, address: int) -> Cidr | None:
         """The draining or retired range that contains an address."""
-        return next((one for one in self.closed if address in one.range), None)
+        return next((cidr for cidr in self.closed if address in cidr.range), None)
 
     def admit(self, tags: tuple[str, ...], address: int) -> bool:
         """Whether a host with these tags may issue this address, if it owns it."""
@@ -108,7 +108,11 @@ class Pools:
             return []
         found = self._unavailable.get((subnet, any_host))
         if found is None:
-            spans = [*self._virtual, *self.retired, *(one.range for one in self.closed if subnet.covers(one.issuable))]
+            spans = [
+                *self._virtual,
+                *self.retired,
+                *(cidr.range for cidr in self.closed if subnet.covers(cidr.issuable)),
+            ]
             for pool in self.all.values():
                 open_ = pool.subnet.range.covers(subnet) and (any_host or pool.admits(self._tags))
                 spans += pool.never_issued if open_ else (pool.subnet.range,)
@@ -155,9 +159,9 @@ class Pools:
 
     def refusal_of_range(self, address: int) -> str:
         """Say that the range of an address is draining or retired; "" if it is neither."""
-        if (one := self.closed_at(address)) is None:
+        if (cidr := self.closed_at(address)) is None:
             return ""
-        return f"the range {one} is {self.closed[one]}: use another one of `ringipam range list`"
+        return f"the range {cidr} is {self.closed[cidr]}: use another one of `ringipam range list`"
 
     def refusal(self, subnet: Cidr) -> str:
         """Why this host issues nothing for a request that names a subnet whose addresses are all unavailable."""

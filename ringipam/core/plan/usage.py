@@ -82,8 +82,10 @@ class Usage(Part):
     def areas(self) -> list[Area]:
         ranges, pools = self.ranges.all, self.pools.all
         if self._areas_of[0] is not ranges or self._areas_of[1] is not pools:
-            self._areas_of, self._measured_ms = (ranges, pools), self.effects.now - MEASURE_MS
-            self._areas, self._owned = areas_of(self.ranges, self.pools), {}
+            self._areas_of = (ranges, pools)
+            self._measured_ms = self.effects.now - MEASURE_MS
+            self._areas = areas_of(self.ranges, self.pools)
+            self._owned = {}
         return self._areas
 
     def of_this_host(self, older_ms: int = MEASURE_MS) -> tuple[AreaUsage, ...]:
@@ -103,7 +105,9 @@ class Usage(Part):
         self.effects.send(sender, UsageFound(query.number, self.for_others()))
 
     def _count(self, area: Area) -> AreaUsage:
-        space, free, resting = self.table.space, 0, 0
+        space = self.table.space
+        free = 0
+        resting = 0
         for piece in area.issuable:
             for start, end in difference([piece], self.leases.in_blocks(*piece)):
                 free += space.count_free(start, end)
@@ -114,8 +118,8 @@ class Usage(Part):
     def _leased(self, piece: Range) -> int:
         space, possession = self.table.space, self.possession
         withheld = (possession.in_conflict, possession.suspended, self.ranges.excluded)
-        holes = [one for ones in withheld for one in ones.within(*piece)]
-        mine = sum(one.size for one in difference(possession.ring.ranges_of(self.me, *piece), holes))
+        holes = [hole for addresses in withheld for hole in addresses.within(*piece)]
+        mine = sum(span.size for span in difference(possession.ring.ranges_of(self.me, *piece), holes))
         in_blocks = sum(space.count(*block) for block in self.leases.in_blocks(*piece))  # a leased block is not free
         return mine - space.count(*piece) + in_blocks
 
@@ -149,7 +153,7 @@ class Usage(Part):
                 if peer not in reports:
                     usage, at_ms = self._figures(peer)
                     age_s = None if at_ms is None else (self.effects.now - at_ms) // 1000
-                    reports[peer] = {one.cidr: one for one in usage}, age_s
+                    reports[peer] = {figures.cidr: figures for figures in usage}, age_s
                 reported, age_s = reports[peer]
                 if area.cidr in reported:
                     hosts[peer] = Counted(fitted(reported[area.cidr], issuable[peer], reserved[peer]), True, age_s)
@@ -173,30 +177,35 @@ class Usage(Part):
         self._warn_of_all(by_area)
 
     def _report(self, by_area: ByArea, *, is_local: bool = False) -> UsageReport:
-        shown, knows_owners = [], self.possession.complete()
+        shown = []
+        knows_owners = self.possession.complete()
         for area in self.areas():
             hosts = by_area[area.cidr]
-            rate, free = self._rate(area), sum(one.usage.free for one in hosts.values())
+            rate = self._rate(area)
+            free = sum(counted.usage.free for counted in hosts.values())
             shown.append(
                 AreaReport(
                     area.pool,
                     str(area.cidr),
                     managed=not area.pool or self.pools.all[area.pool].managed,
-                    leased=sum(one.usage.leased for one in hosts.values()),
-                    resting=sum(one.usage.resting for one in hosts.values()),
+                    leased=sum(counted.usage.leased for counted in hosts.values()),
+                    resting=sum(counted.usage.resting for counted in hosts.values()),
                     free=free,
                     leased_per_hour=None if rate is None else round(rate, 1),
                     full_in_hours=_full_in_h(rate, free),
-                    hosts=[self._host(peer, one) for peer, one in hosts.items() if peer == self.me or not is_local],
-                    age_s=oldest_s([one.age_s for one in hosts.values()]) if knows_owners else None,
+                    hosts=[
+                        self._host(peer, counted) for peer, counted in hosts.items() if peer == self.me or not is_local
+                    ],
+                    age_s=oldest_s([counted.age_s for counted in hosts.values()]) if knows_owners else None,
                     state=area.state or UNSET,
                 )
             )
         return UsageReport(shown)
 
     def _host(self, peer: str, counted: Counted) -> HostUsageReport:
-        one, is_reachable = counted.usage, self.members.reachable(peer)
-        return HostUsageReport(name_of(peer), is_reachable, one.leased, one.resting, one.free, counted.age_s)
+        usage = counted.usage
+        is_reachable = self.members.reachable(peer)
+        return HostUsageReport(name_of(peer), is_reachable, usage.leased, usage.resting, usage.free, counted.age_s)
 
     def _rate(self, area: Area) -> float | None:
         """The growth in leased addresses per hour, judging by the last hour; None if it is not known yet."""
@@ -204,11 +213,11 @@ class Usage(Part):
 
     def own_share_lasts_h(self) -> float | None:
         """When this host will have issued all that it owns, judging by the last hour. IPv4 runs out first."""
-        return _full_in_h(_per_hour(list(self._own_samples)), sum(one.free for one in self._scarce()))
+        return _full_in_h(_per_hour(list(self._own_samples)), sum(usage.free for usage in self._scarce()))
 
     def _scarce(self) -> list[AreaUsage]:
         own = self.of_this_host()
-        return [one for one in own if one.cidr.family == 4] or list(own)
+        return [usage for usage in own if usage.cidr.family == 4] or list(own)
 
     # ── time ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -218,8 +227,8 @@ class Usage(Part):
 
     def _sample(self) -> None:
         areas = self.by_area().items()
-        self._samples.append({cidr: sum(one.usage.leased for one in hosts.values()) for cidr, hosts in areas})
-        self._own_samples.append(sum(one.leased for one in self._scarce()))
+        self._samples.append({cidr: sum(counted.usage.leased for counted in hosts.values()) for cidr, hosts in areas})
+        self._own_samples.append(sum(usage.leased for usage in self._scarce()))
 
     def _watch(self) -> None:
         if self.pools.all or self.members.are_many:
@@ -239,8 +248,12 @@ class Usage(Part):
     def _free(self, area: Area, hosts: dict[str, Counted]) -> int | None:
         """How much of an area is free on the reachable hosts; None if one of them has not reported that yet."""
         owners = self._owners(area.issuable)
-        reachable = [one for peer, one in hosts.items() if peer in owners and self.members.reachable(peer)]
-        return sum(one.usage.free for one in reachable) if all(one.is_reported for one in reachable) else None
+        reachable = [counted for peer, counted in hosts.items() if peer in owners and self.members.reachable(peer)]
+        return (
+            sum(counted.usage.free for counted in reachable)
+            if all(counted.is_reported for counted in reachable)
+            else None
+        )
 
     def _warn(self, area: Area, free: int | None) -> None:
         """Warn of an area that is almost full, or soon will be. Says nothing while `free` is not known."""
@@ -264,7 +277,10 @@ class Usage(Part):
 
 def oldest_s(ages_s: list[int | None]) -> int | None:
     """The age of a sum: the age of its oldest part, or None if the age of any part is unknown."""
-    return None if None in ages_s else max(filter(None, ages_s), default=0)
+    known_s = [age_s for age_s in ages_s if age_s is not None]
+    if len(known_s) < len(ages_s):
+        return None
+    return max(known_s, default=0)
 
 
 def _warning(area: Area) -> str:
