@@ -286,7 +286,8 @@ class Leaving(Part):
         self._asking.after(REPEAT_MS)
         gifts = self._gifts()
         for peer in self._missing(departure):
-            number, given = departure.needed.get(peer, departure.first), tuple(gifts.get(peer, ())[:SEGMENTS_MAX])
+            number = departure.needed.get(peer, departure.first)
+            given = tuple(gifts.get(peer, ())[:SEGMENTS_MAX])
             self.effects.send(peer, LeaveNotice(number, self.members.me, given))
 
     def _gifts(self) -> dict[str, list[Segment]]:
@@ -302,7 +303,7 @@ class Leaving(Part):
         heirs = [peer for peer in self.members.others() if departure.willing.get(peer) and self.members.reachable(peer)]
         if not heirs or not self.possession.possessed():
             return False
-        gifts = chain.from_iterable(self._shares(one.range, heirs) for one in self.ranges.all)
+        gifts = chain.from_iterable(self._shares(cidr.range, heirs) for cidr in self.ranges.all)
         for piece, heir in islice(gifts, GIFTS_MAX):
             if self._donor.eligible(heir):
                 self._donor.give(heir, 0, piece)

@@ -98,7 +98,7 @@ class Outcomes(Part):
         """Send an outcome. A DHCP server first gets the leases that a takeover found, or it would doubt them (S30)."""
         if outcome.done and peer in self.shared.dhcp:
             changes = (self.register.changes[lease.at] for lease in self.register.of_machines())
-            for page in pages([one for one in changes if one.claim.epoch == outcome.epoch], CHANGES_PAGE):
+            for page in pages([change for change in changes if change.claim.epoch == outcome.epoch], CHANGES_PAGE):
                 self.effects.send(peer, StoreLasting(0, (), page))
         self.effects.send(peer, outcome)
 
@@ -113,7 +113,7 @@ class Outcomes(Part):
         if found is None:
             return RoundOver(epoch, False, (), (), ())
         segments = [segment for piece in found.taken for segment in self.possession.ring.segments(*piece)]
-        added = () if found.targets else tuple(one for one in self.ranges.all if one.range in found.taken)
+        added = () if found.targets else tuple(cidr for cidr in self.ranges.all if cidr.range in found.taken)
         return RoundOver(epoch, True, found.targets, added, tuple(segments[:RANGES_PER_MESSAGE_MAX]))
 
     def queried(self, member: str, query: QueryRound) -> None:
@@ -145,6 +145,8 @@ class Outcomes(Part):
             self.members.note_running(peer)
         parties = self.me, *running, *self.members.others()
         why = f"{name_of(running[0])} has gone on as a member, as {name_of(member)} had not heard of its removal"
-        for start, end, claim in [one for piece in found.taken for one in self.possession.ring.segments(*piece)]:
+        for start, end, claim in [
+            segment for piece in found.taken for segment in self.possession.ring.segments(*piece)
+        ]:
             if (claim.owner, claim.epoch) == (self.me, query.epoch):
                 self.possession.add_conflict(start, end, parties, member, why)

@@ -11,8 +11,7 @@ targets stay fenced off.
 A member must never be bound to two live coordinators, or promise an epoch below the highest that it has seen.
 
 The coordinator's side is in rounds.py. docs/design/rounds.md, "Leaving and removal", describes the protocol, and
-safety.md its
-rules (S1 and S8 to S10).
+safety.md its rules (S1 and S8 to S10).
 """
 
 from __future__ import annotations
@@ -179,7 +178,7 @@ class Pledges(Part):
             ):
                 told.append(segment)
             else:
-                told += [segment._replace(start=s, end=e) for s, e in wanted.within(segment.start, segment.end)]
+                told += [segment._replace(start=lo, end=hi) for lo, hi in wanted.within(segment.start, segment.end)]
         changes: list[Registration] = []
         if self.register.digest(wanted) != ask.register:
             changes = [change for piece in wanted for change in self.register.within(*piece) if change.address < until]
@@ -206,7 +205,7 @@ class Pledges(Part):
 
     def routed(self, start: int, end: int) -> list[Range]:
         """The addresses in `[start, end)` that this host has leased as unique by routes."""
-        return list(Intervals(one.span for one in self.holders.leases_within(start, end) if one.ticket))
+        return list(Intervals(lease.span for lease in self.holders.leases_within(start, end) if lease.ticket))
 
     def leased_not_possessed(self) -> Intervals:
         """The leased addresses that a takeover may include.
@@ -238,7 +237,7 @@ class Pledges(Part):
             self.end(coordinator)
             self.members.outcome_known(coordinator)
             self._forget_range()
-        if message.ranges and all(self.possession.ring.owners(*one.range) for one in message.ranges):
+        if message.ranges and all(self.possession.ring.owners(*cidr.range) for cidr in message.ranges):
             self.effects.send(coordinator, RangeStored(message.epoch))
 
     def awaits(self, coordinator: str) -> bool:
@@ -299,7 +298,9 @@ class Pledges(Part):
     def _adding(self) -> list[str]:
         """The other members that may have added a range without this peer knowing."""
         pledges = (*self.members.pledges.items(), *self.members.awaited.items())
-        return [peer for peer, one in pledges if not one.targets and peer != self.me and not self.members.gone(peer)]
+        return [
+            peer for peer, pledge in pledges if not pledge.targets and peer != self.me and not self.members.gone(peer)
+        ]
 
     def _tell_range(self) -> None:
         """Tell hosts that join meanwhile of a range that may have been added, in a shared document (S26).

@@ -29,11 +29,12 @@ class RemovalPlans(Part):
         old = self.ranges.clash(new.range)
         if old == new:
             # If part of it has no owner, the host that added it was lost before it could announce itself as the owner.
-            complete = self.possession.complete(new)
+            if not self.possession.complete(new):
+                return None
             state = self.pools.closed.get(new)
             step = f", and {state}: `ringipam range restore {new}` issues it again" if state else ""
             text = f"{new} is already a range of this cluster{step}"
-            return (RequestError(text) if state else RequestError(text, already_done=True)) if complete else None
+            return RequestError(text) if state else RequestError(text, already_done=True)
         if old is not None:
             return RequestError(f"{new} overlaps {old}, which is already a range of this cluster")
         for name, pool in self.pools.all.items():
@@ -87,9 +88,9 @@ class RemovalPlans(Part):
         """What a removal would do, for a dry run. `found` are the replicas of the targets' leases."""
         electorate = self._pledges.electorate(targets)
         owned = sum(
-            s.end - s.start
-            for s in self.possession.ring.segments()
-            if self._pledges.removed_or_target(s.claim.owner, targets)
+            segment.end - segment.start
+            for segment in self.possession.ring.segments()
+            if self._pledges.removed_or_target(segment.claim.owner, targets)
         )
         return RemovalReport(
             would_remove=list(targets),
@@ -112,11 +113,12 @@ class RemovalPlans(Part):
     def _in_use(self, targets: tuple[str, ...], found: Found) -> int:
         """How many addresses the targets have issued. Without a replica this is estimated from their free space."""
         in_use = sum(found.replicas[peer][0].leases for peer in targets if peer in found.replicas)
-        for one in self.ranges.all:
-            owners = self.possession.ring.owners(*one.range)
-            for member in filter(None, map(self.members.get, targets)):
-                if member.peer not in found.replicas:
-                    in_use += max(0, owners.get(member.peer, 0) - member.free_in(one))
+        for cidr in self.ranges.all:
+            owners = self.possession.ring.owners(*cidr.range)
+            for peer in targets:
+                member = self.members.get(peer)
+                if member is not None and member.peer not in found.replicas:
+                    in_use += max(0, owners.get(member.peer, 0) - member.free_in(cidr))
         return in_use
 
     def _off_required(self, targets: tuple[str, ...], found: Found) -> RequestError:

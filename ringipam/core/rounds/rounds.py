@@ -11,8 +11,7 @@ The coordinator must never take an address that a remaining member possesses, or
 aborted round. Only `--force` goes on without a member's answer, and leaves that member's ranges alone.
 
 The members' side is in pledges.py. docs/design/rounds.md, "Leaving and removal", describes the protocol, and safety.md
-its
-rules (S1 and S8 to S10).
+its rules (S1 and S8 to S10).
 """
 
 from __future__ import annotations
@@ -171,7 +170,11 @@ class Rounds(Part):
     def _requests_for(self, current: OpenRound) -> list[_Request]:
         """The requests that wait for this round. A request without `--force` must not keep a forced round going."""
         wanted = current.targets, current.range, current.force
-        return [one for _, one in self._requests.items() if (one.targets, one.range, one.force) == wanted]
+        return [
+            request
+            for _, request in self._requests.items()
+            if (request.targets, request.range, request.force) == wanted
+        ]
 
     def _satisfy(self) -> None:
         """Answer the requests that a round has fulfilled, whichever peer coordinated it."""
@@ -215,7 +218,8 @@ class Rounds(Part):
         epoch = self.possession.epoch + 1
         if request.range is None:
             segments = [segment for segment in self._scopes.segments_of(request.targets) if segment.end > request.start]
-            start, end = request.start, segments[WINDOW_MAX].start if len(segments) > WINDOW_MAX else ALL_ADDRESSES.end
+            start = request.start
+            end = segments[WINDOW_MAX].start if len(segments) > WINDOW_MAX else ALL_ADDRESSES.end
         else:
             start, end = request.range.range
             self.ranges.propose(request.range)
@@ -241,14 +245,14 @@ class Rounds(Part):
             return ()
         return self.pledges.linked(removal.targets) or tuple(filter(self.members.reachable, removal.targets))
 
-    def _refuse(self, targets: tuple[str, ...], witness: str, alive: Sequence[str]) -> None:
+    def _refuse(self, targets: tuple[str, ...], reporter: str, alive: Sequence[str]) -> None:
         """Refuse to remove hosts that are alive.
 
         Until `alive_due_ms`, a link may be left from a host that was just switched off.
         """
-        for request in [one for _, one in self._requests.items() if one.targets == targets and not one.force]:
-            if self.effects.now >= request.alive_due_ms:
-                self._requests.answer(request.number, _alive_error(alive, witness))
+        for _, request in self._requests.items():
+            if request.targets == targets and not request.force and self.effects.now >= request.alive_due_ms:
+                self._requests.answer(request.number, _alive_error(alive, reporter))
         if self._current is not None and not self._requests_for(self._current):
             self._abort("its host is alive")  # at once, as the host's grants are suspended until the abort
 
@@ -308,7 +312,9 @@ class Rounds(Part):
             view.possessed.discard(start, end)
         for start, end in promise.possessed:
             view.possessed.add(start, end)
-        view.leased, view.is_rough, view.routed = promise.leased, promise.is_rough, promise.routed
+        view.leased = promise.leased
+        view.is_rough = promise.is_rough
+        view.routed = promise.routed
         self.possession.join(promise.segments, member)
         self.table.learn_lasting(promise.lasting)
         if self._scopes.ranges_to_ask(current) != current.asked_ranges:
@@ -378,7 +384,11 @@ class Rounds(Part):
     def _take_over(self, current: OpenRound, missing: tuple[str, ...]) -> None:
         """Store the takeover, the removals and the end of the round in one record (safety.md S8, S9)."""
         scope = self._scopes.ranges_to_ask(current)
-        pieces = {piece: one for one in self._scopes.scope(current) for piece in self._scopes.to_take(one, current)}
+        pieces = {
+            piece: segment
+            for segment in self._scopes.scope(current)
+            for piece in self._scopes.to_take(segment, current)
+        }
         contested = self._scopes.contested(Intervals(pieces), current)
         leased_twice = Intervals(part for part, _ in contested)
         taken = [
@@ -395,35 +405,51 @@ class Rounds(Part):
             self.ranges.learn((current.range,))
             self.ranges.propose(None)
         self.possession.join(taken, self.me)
+        self._record_conflicts(current, pieces, contested)
+        self.pledges.mark_removed(current.targets)
+        self.pledges.end(self.me)
+        size = sum(found.size for found in ranges)
+        self._credit_requests(current, size, missing)
+        if current.range is None:
+            self._announce_removal(current, size)
+        else:
+            self._announce_range(current, taken)
+
+    def _record_conflicts(
+        self, current: OpenRound, pieces: dict[Range, Segment], contested: list[tuple[Range, tuple[str, str]]]
+    ) -> None:
+        """Record the taken addresses that two hosts lease, or whose former owner has run since its removal."""
         for part, holders in contested:
             why = f"{' and '.join(map(name_of, holders))} both report a lease there"
             self.possession.add_conflict(*part, (self.me, *holders), min({*holders} - {self.me}), why)
         for part, peer in self._scopes.of_running(pieces, current):
             self.members.note_running(peer)
             self.possession.add_conflict(*part, (self.me, peer), peer, f"{name_of(peer)} has run since its removal")
-        self.pledges.mark_removed(current.targets)
-        self.pledges.end(self.me)
-        size = sum(found.size for found in ranges)
+
+    def _credit_requests(self, current: OpenRound, size: int, missing: tuple[str, ...]) -> None:
+        """Note in the waiting requests what the round has done, and where a further round has to begin."""
         for request in self._requests_for(current):
             request.needs_round = current.end < ALL_ADDRESSES.end
             request.start = current.end if request.needs_round else ALL_ADDRESSES.start
             request.taken += size
             request.added = True
             request.without = tuple(dict.fromkeys((*request.without, *missing)))
-        if current.range is None:
-            self._outcomes.unannounced.note(current.epoch)
-            names = ", ".join(current.targets)
-            self.effects.log(
-                "warning", f"removed {names} in epoch {current.epoch} and took over {count_text(size, 'address')}"
-            )
-        else:
-            self.effects.log("warning", f"added the range {current.range} to this cluster in epoch {current.epoch}")
-            self._outcomes.withhold(
-                current.epoch, [Range(start, end) for start, end, claim in taken if claim.owner == self.me]
-            )
+
+    def _announce_removal(self, current: OpenRound, size: int) -> None:
+        self._outcomes.unannounced.note(current.epoch)
+        names = ", ".join(current.targets)
+        self.effects.log(
+            "warning", f"removed {names} in epoch {current.epoch} and took over {count_text(size, 'address')}"
+        )
         self._outcomes.announce(current.epoch, self.pledges.electorate(()))
-        if current.range is not None:
-            self._links.greet_all()  # after the announcement, so that members learn the owner before the range
+
+    def _announce_range(self, current: OpenRound, taken: list[Segment]) -> None:
+        self.effects.log("warning", f"added the range {current.range} to this cluster in epoch {current.epoch}")
+        self._outcomes.withhold(
+            current.epoch, [Range(start, end) for start, end, claim in taken if claim.owner == self.me]
+        )
+        self._outcomes.announce(current.epoch, self.pledges.electorate(()))
+        self._links.greet_all()  # after the announcement, so that members learn the owner before the range
 
     # ── the end of a round ───────────────────────────────────────────────────────────────────────
 
@@ -482,9 +508,9 @@ class Rounds(Part):
         return RequestTimeoutError(f"{what} within {request.timeout_ms / 1000:g} s: {'; '.join(found) or 'try again'}")
 
 
-def _alive_error(alive: Sequence[str], witness: str) -> RequestError:
+def _alive_error(alive: Sequence[str], reporter: str) -> RequestError:
     names = ", ".join(map(name_of, alive))
     return RequestError(
-        f"nothing was removed: {name_of(witness)} has a connection with {names}. Run `ringipam leave` on {names}, or"
+        f"nothing was removed: {name_of(reporter)} has a connection with {names}. Run `ringipam leave` on {names}, or"
         f" switch {'the machines' if alive[1:] else 'the machine'} off for good and try again"
     )

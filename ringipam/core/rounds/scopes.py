@@ -121,7 +121,7 @@ class Scopes(Part):
     def of_running(self, pieces: Mapping[Range, Segment], current: OpenRound) -> list[tuple[Range, str]]:
         """The pieces whose owner has run since its removal and is not a target again, each with that owner (S10)."""
         running = current.running.union(self.members.still_running).difference(current.targets)
-        return [(piece, one.claim.owner) for piece, one in pieces.items() if one.claim.owner in running]
+        return [(piece, segment.claim.owner) for piece, segment in pieces.items() if segment.claim.owner in running]
 
     def sharing(self, current: OpenRound) -> list[str]:
         """The members that report a virtual address of a new range which another host reports too (safety.md V6).
@@ -147,7 +147,9 @@ class Scopes(Part):
         found: list[tuple[Range, str]] = []
         divided = Intervals()
         for member, view in current.views.items():
-            for part in filter(None, map(piece.intersect, view.leased)):
+            for span in view.leased:
+                if (part := piece.intersect(span)) is None:
+                    continue
                 known = [Range(lease.at, lease.at + 1) for lease in self.register.held_within(*part)]
                 for given in difference([part], [*divided.within(*part), *known, *contested.within(*part)]):
                     found.append((given, member))
@@ -155,7 +157,7 @@ class Scopes(Part):
         return sorted([*found, *((left, self.me) for left in difference([piece], divided))])
 
     def contested(self, pieces: Intervals, current: OpenRound) -> list[tuple[Range, tuple[str, str]]]:
-        """The parts of `pieces` that two hosts lease, each with the two hosts (S8).
+        """The parts of `pieces` that two hosts lease, each with the two hosts.
 
         The coordinator records the conflict, as either host may be down before it can tell the other.
 
@@ -169,7 +171,7 @@ class Scopes(Part):
         rough = {peer for peer, view in current.views.items() if view.is_rough}
         leased: dict[str, Iterable[Range]] = {peer: view.leased for peer, view in current.views.items()}
         leased[self.me] = self.pledges.leased_not_possessed()
-        parts = {peer: Intervals(one for span in leased[peer] for one in pieces.within(*span)) for peer in leased}
+        parts = {peer: Intervals(part for span in leased[peer] for part in pieces.within(*span)) for peer in leased}
         exact = (peer for peer in current.views if peer not in rough and peer != self.me and current.range is None)
         beside_lasting = [
             (Range(*lease.span), (self.me, peer))
@@ -179,10 +181,11 @@ class Scopes(Part):
         ]
         own = self.pledges.routed(*current.range.range) if current.range is not None else ()
         routed = Intervals([*own, *(span for view in current.views.values() for span in view.routed)])
-        return beside_lasting + [
-            (Range(*twice), (one, other))
-            for one, other in combinations([peer for peer in parts if parts[peer]], 2)
-            for part in parts[one]
-            for both in parts[other].within(*part)
-            for twice in ([both] if current.range is None or one in rough or other in rough else routed.within(*both))
-        ]
+        leased_twice: list[tuple[Range, tuple[str, str]]] = []
+        for first, second in combinations([peer for peer in parts if parts[peer]], 2):
+            counts_whole = current.range is None or first in rough or second in rough
+            for part in parts[first]:
+                for both in parts[second].within(*part):
+                    spans = [both] if counts_whole else routed.within(*both)
+                    leased_twice += [(Range(*span), (first, second)) for span in spans]
+        return beside_lasting + leased_twice

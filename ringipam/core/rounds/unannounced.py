@@ -3,8 +3,8 @@
 The operator has seen the command fail, and may have switched the target on again. The members then let the target go
 on. So after a restart, the coordinator issues none of the addresses that it took, until one of these happens:
 
-* A *witness*, a member from the time of the takeover, says whether the target has gone on.
-* No witness is left.
+* A member from the time of the takeover says whether the target has gone on.
+* No member from that time is left.
 * An operator removes another host here.
 """
 
@@ -27,14 +27,14 @@ FENCED_MS = 5_000
 class UnannouncedTakeover(Part):
     def __init__(self, state: State, stored: Stored) -> None:
         super().__init__(state)
-        epoch, *witnesses = keys.UNANNOUNCED.read(stored.meta) or ["0"]
+        epoch, *earlier_members = keys.UNANNOUNCED.read(stored.meta) or ["0"]
         self._withheld = int(epoch)
         """The epoch of the takeover from before the start, or 0."""
-        self._witnesses = witnesses
+        self._earlier_members = earlier_members
         """The members at the time of the takeover. A host that joined later may never have met the target."""
         self._forgetting = self.timers.new(self._forget)
         self._contested_ms: dict[str, int] = {}
-        """Witness → when it last answered without confirming this host."""
+        """Earlier member → when it last answered without confirming this host."""
 
     def start(self) -> None:
         for piece in self._taken():
@@ -52,7 +52,7 @@ class UnannouncedTakeover(Part):
 
     def hear(self, member: str, *, is_contested: bool) -> None:
         """Take a member's answer. A contested answer is not enough, as the member may have removed this host."""
-        if member not in self._witnesses or self.members.gone(member):
+        if member not in self._earlier_members or self.members.gone(member):
             return
         if is_contested:
             self._contested_ms[member] = self.effects.now
@@ -60,8 +60,8 @@ class UnannouncedTakeover(Part):
             self._release()
 
     def _check(self) -> None:
-        heard = (self.members.heard_ms.get(one, 0) >= since + FENCED_MS for one, since in self._contested_ms.items())
-        if any(heard) or all(map(self.members.gone, self._witnesses)):
+        heard = (self.members.heard_ms.get(peer, 0) >= since + FENCED_MS for peer, since in self._contested_ms.items())
+        if any(heard) or all(map(self.members.gone, self._earlier_members)):
             self._release()
 
     def _release(self) -> None:

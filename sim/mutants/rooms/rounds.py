@@ -158,7 +158,7 @@ MUTANTS = (
         "leased-addresses-taken-over",
         82,
         "The coordinator of a removal keeps the addresses that the host behind the removed peer still leases.",
-        Edit(Scopes.divided, "filter(None, map(piece.intersect, view.leased))", "()"),
+        Edit(Scopes.divided, "in view.leased:", "in ():"),
     ),
     Mutant(
         "unheard-takeover-is-issued",
@@ -373,19 +373,19 @@ TESTED = (
         "S8",
         "removal-picks-one-of-two-holders",
         "A removal gives an address that two members lease to one of them, which does not hear of the other.",
-        Edit(Scopes.contested, "if current.range is None or one", "if one"),
+        Edit(Scopes.contested, "= current.range is None or first", "= first"),
     ),
     caught_by_tests(
         "S8",
         "removal-sees-only-the-lasting-lease",
         "A removal takes the address of a user, and forgets that a member has it too.",
-        Edit(Scopes.contested, "return beside_lasting + [", "return ["),
+        Edit(Scopes.contested, "return beside_lasting + leased_twice", "return leased_twice"),
     ),
     caught_by_tests(
         "S8",
         "rough-report-gets-a-leased-address",
         "A host with too many leases for a message gets the address of another one's container in a new range.",
-        Edit(Scopes.contested, " or one in rough or other in rough", ""),
+        Edit(Scopes.contested, " or first in rough or second in rough", ""),
     ),
     caught_by_tests(
         "S8",
@@ -397,6 +397,6 @@ TESTED = (
         "S10",
         "leftovers-of-a-running-host-are-free",
         "The removal of one host frees what another one was granted after its own removal.",
-        Edit(Scopes.of_running, "if one.claim.owner in running", "if False"),
+        Edit(Scopes.of_running, "if segment.claim.owner in running", "if False"),
     ),
 )
