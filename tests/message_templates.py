@@ -18,7 +18,19 @@ from ringipam.model.counts import count_text
 SOURCE = Path(__file__).parent.parent / "ringipam"
 
 WARNING_CALLS = {"warning", "error", "critical", "exception", "warn", "_warn", "fence"}
-WARNING_FUNCTIONS = {"warnings", "notice", "notices", "_doubts", "_expiry", "permission_warnings", "overlaps"}
+WARNING_FUNCTIONS = {
+    "warnings",
+    "notice",
+    "notices",
+    "_expiry",
+    "permission_warnings",
+    "overlaps",
+    "_member_warnings",
+    "_upgrade_warnings",
+    "_suspension_warnings",
+    "_round_warnings",
+    "_lease_warnings",
+}
 """Functions that return warnings for `status`."""
 
 PLACE = "{}"

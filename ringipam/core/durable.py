@@ -304,9 +304,10 @@ class Stored:
     @property
     def cidrs(self) -> list[Cidr]:
         """The `ranges`, in order."""
-        return [Cidr(*one) for one in sorted(self.ranges.items())]
+        return [Cidr(start, prefix_len) for start, prefix_len in sorted(self.ranges.items())]
 
     def apply(self, change: Change) -> None:  # noqa: C901  # a line or two for each kind of change
+        """The changes of leases come first and cost no further call, as an allocation waits for them."""
         match change:
             case PutMeta(key, value):
                 self.meta[key] = value
@@ -320,42 +321,6 @@ class Stored:
                 self.quarantine.update((rest.start, rest) for rest in rows)
             case DropMeta(key):
                 self.meta.pop(key, None)
-            case PutRange(found):
-                self.ranges[found.start] = found.prefix_len
-            case PutTokens(removed, put):
-                for start in removed:
-                    self.tokens.pop(start, None)
-                self.tokens.update(put)
-            case PutMember(peer, address, standing):
-                self.members[peer] = Membered(address, standing)
-            case PutAcceptor():
-                self.acceptor = change
-            case PutAnswered(asker, number):
-                self.answered[asker] = number
-            case PutConflict(conflict):
-                self.conflicts[conflict.start, conflict.end] = conflict
-            case DropConflict(start, end):
-                self.conflicts.pop((start, end), None)
-            case PutBoot(nonce, first):
-                self.boots[nonce] = first
-            case PutPublished(number, head, dropped):
-                for old in dropped:
-                    self.published.pop(old, None)
-                self.published[number] = head
-            case PutPosition(peer, position):
-                self.positions[peer] = position
-            case PutPledge(coordinator, pledge):
-                self.pledges[coordinator] = pledge
-            case DropPledge(coordinator):
-                self.pledges.pop(coordinator, None)
-            case PutRound(epoch, round_):
-                self.rounds[epoch] = round_
-            case DropRound(epoch):
-                self.rounds.pop(epoch, None)
-            case Suspensions(dropped, ranges):
-                for start in dropped:
-                    self.suspended.pop(start, None)
-                self.suspended.update(ranges)
             case PutReplica(peer, replica, leases, ended):
                 if replica is None:
                     self.replicas.pop(peer, None)
@@ -366,12 +331,14 @@ class Stored:
                 self.copies.update(((peer, lease.lease), lease) for lease in leases)
             case PutRegistration(registration):
                 self.register[registration.address] = registration
-            case PutAwaited(coordinator, pledge_or_none):
-                self.awaited.pop(coordinator, None)
-                if pledge_or_none is not None:
-                    self.awaited[coordinator] = pledge_or_none
-            case PutDocument(name, versions):
-                self.documents[name] = versions
+            case PutRange() | PutTokens() | Suspensions() | PutAnswered() | PutConflict() | DropConflict():
+                self._apply_to_ring(change)
+            case PutMember() | PutAcceptor() | PutDocument():
+                self._apply_to_members(change)
+            case PutBoot() | PutPublished() | PutPosition():
+                self._apply_to_history(change)
+            case PutPledge() | DropPledge() | PutAwaited() | PutRound() | DropRound():
+                self._apply_to_rounds(change)
             case Record():
                 pass
             case BeginAnew(peer):
@@ -379,8 +346,74 @@ class Stored:
             case _:
                 assert_never(change)
 
+    def _apply_to_ring(
+        self, change: PutRange | PutTokens | Suspensions | PutAnswered | PutConflict | DropConflict
+    ) -> None:
+        match change:
+            case PutRange(found):
+                self.ranges[found.start] = found.prefix_len
+            case PutTokens(removed, put):
+                for start in removed:
+                    self.tokens.pop(start, None)
+                self.tokens.update(put)
+            case Suspensions(dropped, ranges):
+                for start in dropped:
+                    self.suspended.pop(start, None)
+                self.suspended.update(ranges)
+            case PutAnswered(asker, number):
+                self.answered[asker] = number
+            case PutConflict(conflict):
+                self.conflicts[conflict.start, conflict.end] = conflict
+            case DropConflict(start, end):
+                self.conflicts.pop((start, end), None)
+            case _:
+                assert_never(change)
+
+    def _apply_to_members(self, change: PutMember | PutAcceptor | PutDocument) -> None:
+        match change:
+            case PutMember(peer, address, standing):
+                self.members[peer] = Membered(address, standing)
+            case PutAcceptor():
+                self.acceptor = change
+            case PutDocument(name, versions):
+                self.documents[name] = versions
+            case _:
+                assert_never(change)
+
+    def _apply_to_history(self, change: PutBoot | PutPublished | PutPosition) -> None:
+        match change:
+            case PutBoot(nonce, first):
+                self.boots[nonce] = first
+            case PutPublished(number, head, dropped):
+                for old in dropped:
+                    self.published.pop(old, None)
+                self.published[number] = head
+            case PutPosition(peer, position):
+                self.positions[peer] = position
+            case _:
+                assert_never(change)
+
+    def _apply_to_rounds(self, change: PutPledge | DropPledge | PutAwaited | PutRound | DropRound) -> None:
+        match change:
+            case PutPledge(coordinator, pledge):
+                self.pledges[coordinator] = pledge
+            case DropPledge(coordinator):
+                self.pledges.pop(coordinator, None)
+            case PutAwaited(coordinator, pledge_or_none):
+                self.awaited.pop(coordinator, None)
+                if pledge_or_none is not None:
+                    self.awaited[coordinator] = pledge_or_none
+            case PutRound(epoch, round_):
+                self.rounds[epoch] = round_
+            case DropRound(epoch):
+                self.rounds.pop(epoch, None)
+            case _:
+                assert_never(change)
+
     def _begin_anew(self, peer: str) -> None:
-        hosts = sorted({m.address for m in self.members.values() if m.address and not m.standing.gone})
+        hosts = sorted(
+            {member.address for member in self.members.values() if member.address and not member.standing.gone}
+        )
         meta = {keys.PEER.name: peer, keys.FORMERLY.name: keys.PEER.read(self.meta), keys.DIAL.name: " ".join(hosts)}
         if brought := self.meta.get(keys.BROUGHT.name):
             meta[keys.BROUGHT.name] = brought

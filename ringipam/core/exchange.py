@@ -3,8 +3,8 @@
     asked ── an answer ──▶ asked ── nobody who can be reached is missing, or the time is over ──▶ done
 
 Each question has a number, which its answers repeat. Numbers rise, also across restarts, so a late answer is never
-mistaken for the answer to a later question (safety.md S16). An old disk or a clone repeats numbers, so no peer may keep
-an answer to send it again. Only the peers that were asked may answer, and only a peer's first answer counts.
+mistaken for the answer to a later question. An old disk or a clone repeats numbers, so no peer may keep an answer to
+send it again. Only the peers that were asked may answer, and only a peer's first answer counts.
 """
 
 from __future__ import annotations
@@ -39,7 +39,11 @@ class Exchange(Generic[A]):
         done: Callable[[Exchange[A]], None],
         timer: Timer,
     ) -> None:
-        self.number, self.question, self.due_ms, self.done, self.timer = number, question, due_ms, done, timer
+        self.number = number
+        self.question = question
+        self.due_ms = due_ms
+        self.done = done
+        self.timer = timer
         self.silent = list(peers)
         """The peers that have not answered, including those that cannot be reached."""
         self.answers: dict[str, A] = {}
@@ -64,7 +68,8 @@ class Exchanges(Generic[A]):
     ) -> Exchange[A]:
         """Send `question(number)`. If no peer can be reached, `done` is called at once."""
         self.last = number = self.last + 1
-        timer, due_ms = self._state.timers.new(partial(self._go_on, number)), self._state.effects.now + timeout_ms
+        timer = self._state.timers.new(partial(self._go_on, number))
+        due_ms = self._state.effects.now + timeout_ms
         exchange = self._open[number] = Exchange(number, question(number), peers, due_ms, done, timer)
         self._go_on(number, is_first=True)
         return exchange
@@ -90,9 +95,10 @@ class Exchanges(Generic[A]):
             self._finish(exchange)
             return
         exchange.timer.at(min(exchange.due_ms, effects.now + REPEAT_MS))
-        for peer in missing if is_first or self._repeats else ():
-            if peer != self._state.me:  # this host answers by itself
-                effects.send(peer, exchange.question)
+        if is_first or self._repeats:
+            for peer in missing:
+                if peer != self._state.me:  # this host answers by itself
+                    effects.send(peer, exchange.question)
 
     def _can_answer(self, peer: str) -> bool:
         return peer == self._state.me or self._state.members.reachable(peer)

@@ -39,13 +39,15 @@ WORDS: Final[Encoding[Sequence[str]]] = Encoding(lambda text: text.split(), lamb
 NUMBER: Final[Encoding[int]] = Encoding(lambda text: int(text or "0"), str)
 FLAG: Final[Encoding[bool]] = Encoding(bool, lambda is_set: "1" if is_set else "")
 JSON: Final[Encoding[Any]] = Encoding(
-    lambda text: json.decode(text or "null"), lambda one: "" if one is None else json.encode(one).decode()
+    lambda text: json.decode(text or "null"), lambda value: "" if value is None else json.encode(value).decode()
 )
 
 
 class Key(Generic[T]):
     def __init__(self, name: str, encoding: Encoding[T], lifetime: Lifetime = Lifetime.PEER) -> None:
-        self.name, self.encoding, self.lifetime = name, encoding, lifetime
+        self.name = name
+        self.encoding = encoding
+        self.lifetime = lifetime
 
     def is_in(self, meta: Mapping[str, str]) -> bool:
         return self.name in meta
@@ -58,7 +60,9 @@ class Keys(Generic[T]):
     """A family of keys, with one key for each lease, address or peer. All the keys begin with `name`."""
 
     def __init__(self, name: str, encoding: Encoding[T], lifetime: Lifetime = Lifetime.PEER) -> None:
-        self.name, self.encoding, self.lifetime = name, encoding, lifetime
+        self.name = name
+        self.encoding = encoding
+        self.lifetime = lifetime
 
     def of(self, subject: object) -> Key[T]:
         return Key(f"{self.name}{subject}", self.encoding, self.lifetime)

@@ -25,7 +25,9 @@ NAMES_MAX = 2_700
 def name_older_hosts(peer: Peer) -> None:
     """Name the neighbours that run an older release. Each deletes its document when it is upgraded."""
     shared, own = peer.shared, OLDER + peer.state.settings.peer
-    changes = {OLDER + one: "1" for one in _older_neighbours(peer) if OLDER + one not in shared.contents}
+    changes = {
+        OLDER + neighbour: "1" for neighbour in _older_neighbours(peer) if OLDER + neighbour not in shared.contents
+    }
     if own in shared.contents:
         changes[own] = ""
     with suppress(RequestError):  # there are too many names
@@ -37,7 +39,7 @@ def without_room(peer: Peer) -> list[str]:
     shared = peer.shared
     if len(shared.documents) < NAMES_MAX:
         return []
-    named = (one for one in peer.state.members.others() if OLDER + one in shared.contents)
+    named = (member for member in peer.state.members.others() if OLDER + member in shared.contents)
     older = sorted(set(map(name_of, (*named, *_older_neighbours(peer)))))
     is_full = bool(older) and shared.counted + sum(name.startswith(APART) for name in shared.documents) >= NAMES_MAX
     return older if is_full else []
@@ -45,4 +47,4 @@ def without_room(peer: Peer) -> list[str]:
 
 def _older_neighbours(peer: Peer) -> list[str]:
     linked = filter(peer.linked, peer.state.members.others())
-    return [one for one in linked if peer.links.protocol(one) < COUNTS_APART_FROM]
+    return [neighbour for neighbour in linked if peer.links.protocol(neighbour) < COUNTS_APART_FROM]

@@ -130,12 +130,16 @@ class Outbox:
                     continue
             kept.append(effect)
         self._queue = deque([_unless_dropped(effect, dropped) for effect in kept]) if dropped else kept
-        self._looked_at, self._is_barred, self._led = 0, False, ()
+        self._looked_at = 0
+        self._is_barred = False
+        self._led = ()
 
     def failed(self) -> None:
         """The commit failed. Drop everything after it; the peer is rebuilt from the disk (safety.md S14)."""
         self._queue.clear()
-        self._looked_at, self._is_barred, self._led = 0, False, ()
+        self._looked_at = 0
+        self._is_barred = False
+        self._led = ()
         self._committing = 0
 
 
@@ -143,7 +147,7 @@ def _unless_dropped(effect: Effect, dropped: set[str]) -> Effect:
     """Return the effect, or an error if the effect is an answer with a dropped lease."""
     if isinstance(effect, Reply) and isinstance(answer := effect.answer, (Leased, AllLeased)):
         leased = answer.leased if isinstance(answer, AllLeased) else (answer,)
-        if any(one.lease.lease in dropped for one in leased):
+        if any(given.lease.lease in dropped for given in leased):
             text = "the lease was released again before its holder was told: ask again"
             return Reply(effect.request, NotReadyError(text))
     return effect

@@ -94,7 +94,9 @@ class Peer:
     ) -> None:
         """Features, checkers and tests may use the attributes without an underscore."""
         self.state = state = State(settings, stored, rng, now)
-        self.space, self.register, self.shared = state.table.space, state.register, state.shared
+        self.space = state.table.space
+        self.register = state.register
+        self.shared = state.shared
         self._has_entered = False
         self._came_by = 0
 

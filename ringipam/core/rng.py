@@ -74,7 +74,7 @@ class Rng:
     def continue_after(self, number: str) -> None:
         """Make all later results of the method `number` greater than this number, even if the clock was set back."""
         if len(number) == _LENGTH and set(number) <= set(_ALPHABET):  # release 0.1 had longer numbers
-            known = sum(_ALPHABET.index(one) << 5 * at for at, one in enumerate(reversed(number)))
+            known = sum(_ALPHABET.index(digit) << (5 * place) for place, digit in enumerate(reversed(number)))
             # An earlier process may have counted on from there, for leases that have ended or are stored elsewhere.
             self._last = max(self._last, known + (Rng(self._state).bits64() >> (64 - _CHANCE_BITS)))
 

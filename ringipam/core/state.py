@@ -45,7 +45,8 @@ class AddressNames:
 
     def set(self, at: Callable[[int], str], spans: Mapping[str, Range]) -> None:
         """Call this whenever the names of addresses may have changed."""
-        self.at, self.spans = at if spans else None, spans
+        self.at = at if spans else None
+        self.spans = spans
         for note in self.on_change:
             note()
 

@@ -74,7 +74,10 @@ class Timers:
     def end_of(self, interval_ms: int) -> int:
         """When an interval that begins now ends. An interval of whole seconds is shortened to end on a tick."""
         now = self.effects.now
-        return now + interval_ms - (0 if interval_ms % TICK_MS else (now - self._phase_ms) % TICK_MS)
+        if interval_ms % TICK_MS:
+            return now + interval_ms
+        since_tick_ms = (now - self._phase_ms) % TICK_MS
+        return now + interval_ms - since_tick_ms
 
     def new(self, action: Callable[[], object], interval_ms: int = 0) -> Timer:
         """Return a timer that is not set. With an interval, it repeats from its first run until it is stopped."""

@@ -121,9 +121,9 @@ class Views(Part):
         return StatusReport(
             peer=NameReport(*_name(self.me)),
             ranges=ranges,
-            owned=sum(one.owned for one in counted),
-            free=sum(one.free for one in counted),
-            range_free=sum(one.range_free for one in counted),
+            owned=sum(share.owned for share in counted),
+            free=sum(share.free for share in counted),
+            range_free=sum(share.range_free for share in counted),
             subnet=" ".join(map(str, self._defaults.subnets())),
             cluster=self.possession.cluster or None,
             state=state,
@@ -149,7 +149,7 @@ class Views(Part):
         members, now = self.members, self.effects.now
         away = (peer for peer in members.others() if not members.reachable(peer))
         silent = [peer for peer in away if members.unreachable_s(peer, now) >= SILENT_S]
-        gone = {one.peer for one in members.all() if one.standing.gone}
+        gone = {member.peer for member in members.all() if member.standing.gone}
         hidden = self._links.dialler.warnings_about(set(silent), gone)
         found = [text for key, text in self.effects.warnings.items() if key not in hidden]
         # A peer whose host is back has a warning of its own.
@@ -167,18 +167,19 @@ class Views(Part):
         found = (lease for span in pools for lease in self.register.held_within(*span))
         return sum(is_device(lease) and lease.host == self.settings.name for lease in found)
 
-    def _own_share(self, one: Cidr) -> RangeReport:
-        owned = sum(owned.size for owned in self.possession.possessed(*one.range))
-        free, state = dict(self.table.available())[one.start], self.pools.closed.get(one, UNSET)
-        return RangeReport(str(one), owned, free, self._usage.free_of(one), state)
+    def _own_share(self, cidr: Cidr) -> RangeReport:
+        owned = sum(owned.size for owned in self.possession.possessed(*cidr.range))
+        free = dict(self.table.available())[cidr.start]
+        state = self.pools.closed.get(cidr, UNSET)
+        return RangeReport(str(cidr), owned, free, self._usage.free_of(cidr), state)
 
-    def _share(self, one: Cidr, member: Member) -> ShareReport:
-        owned = self.possession.ring.owners(*one.range).get(member.peer, 0)
-        return ShareReport(str(one), owned, min(owned, member.free_in(one)))
+    def _share(self, cidr: Cidr, member: Member) -> ShareReport:
+        owned = self.possession.ring.owners(*cidr.range).get(member.peer, 0)
+        return ShareReport(str(cidr), owned, min(owned, member.free_in(cidr)))
 
     def _of_default(self, shares: list[S]) -> list[S]:
         """Sums count the default ranges only, as an IPv6 range would hide a full IPv4 range."""
-        return [share for one, share in zip(self.ranges.all, shares, strict=True) if self._is_default(one)]
+        return [share for cidr, share in zip(self.ranges.all, shares, strict=True) if self._is_default(cidr)]
 
     def _state(self, obstacle: str) -> tuple[NodeState, str | None]:
         """The state of this host and its reason."""
@@ -199,12 +200,13 @@ class Views(Part):
         if obstacle == STARTING:
             return "electing", obstacle
         if self.possession.complete():
-            default = [one for one in self.ranges.all if self._is_default(one)]
+            default = [cidr for cidr in self.ranges.all if self._is_default(cidr)]
             own = dict(self.table.available())  # these free addresses lie in blocks, or in another subnet
             left = not default or (
-                not self.pools.all and any(self._usage.free_of(one) > own[one.start] for one in default)
+                not self.pools.all and any(self._usage.free_of(cidr) > own[cidr.start] for cidr in default)
             )
-            return "electing" if left else "no_space", obstacle
+            state: NodeState = "electing" if left else "no_space"
+            return state, obstacle
         if self.possession.cluster:
             return "electing", "learning the ring from its members"
         if self._election.needed or self.former.rejoining:
@@ -213,9 +215,21 @@ class Views(Part):
 
     def _doubts(self) -> list[str]:
         """Warnings about members, conflicts, and addresses that cannot be issued yet."""
+        return [
+            *self._member_warnings(),
+            *self._upgrade_warnings(),
+            *self._used_twice(),
+            *self._name_clashes.warnings(),
+            *self._suspension_warnings(),
+            *self._round_warnings(),
+            *self._lease_warnings(),
+        ]
+
+    def _member_warnings(self) -> list[str]:
+        """Warnings about a lone founder, hosts with one name, and former peers that still own addresses."""
         members = self.members
         found = [FOUNDED_ALONE] if self._election.only_member and not self._links.refusals(alone=False) else []
-        former = {peer: after for peer in members.others() if (after := self.shared.successor_of(peer))}
+        former = self._successors()
         found += [
             f"two hosts are called {name}: on one of them run `ringipam leave`, then start it with an empty data"
             " directory and another --name"
@@ -239,7 +253,16 @@ class Views(Part):
             for peer in self.possession.ring.owners()
             if members.gone(peer)
         ]
-        if names := ", ".join(dict.fromkeys(name_of(peer) for peer in members.not_upgraded if peer not in former)):
+        return found
+
+    def _successors(self) -> dict[str, str]:
+        """Each silent member whose host came back without its data → the new peer of that host."""
+        return {peer: after for peer in self.members.others() if (after := self.shared.successor_of(peer))}
+
+    def _upgrade_warnings(self) -> list[str]:
+        found = []
+        former = self._successors()
+        if names := ", ".join(dict.fromkeys(name_of(peer) for peer in self.members.not_upgraded if peer not in former)):
             found.append(
                 f"this host has not heard from {names} since its own upgrade: upgrade {names} too. Until then, no host"
                 " can remove a peer, whether that host is upgraded or not"
@@ -249,8 +272,10 @@ class Views(Part):
                 f"{self.ranges.not_added} had no ring before the upgrade, so no addresses are issued there: once all"
                 f" hosts are upgraded, run ringipam range add {self.ranges.not_added}"
             )
-        found += self._used_twice()
-        found += self._name_clashes.warnings()
+        return found
+
+    def _suspension_warnings(self) -> list[str]:
+        found = []
         if added := self.possession.count_withheld(*ALL_ADDRESSES):
             found.append(
                 f"this host has added or taken over {count_text(added, 'address')}, but issues none until another host"
@@ -261,7 +286,13 @@ class Views(Part):
                 f"a removed host has granted {count_text(waiting, 'address')}, which cannot be issued until the"
                 " removal ends. If the removal is over, remove the host again"
             )
-        for coordinator, pledge in self.members.pledges.items():
+        return found
+
+    def _round_warnings(self) -> list[str]:
+        """Warnings about the rounds of other coordinators whose outcome this host waits for."""
+        members = self.members
+        found = []
+        for coordinator, pledge in members.pledges.items():
             if coordinator != self.me and not pledge.targets:
                 found.append(f"{coordinator} is adding a range: removals and other new ranges wait until that is done")
             elif coordinator != self.me:
@@ -278,6 +309,11 @@ class Views(Part):
             for target in members.released_from(coordinator)
             if not (members.gone(coordinator) or members.gone(target) or members.reachable(coordinator))
         ]
+        return found
+
+    def _lease_warnings(self) -> list[str]:
+        """Warnings about addresses that are in use here, and that this host does not own or has not leased."""
+        found = []
         if carried := len(self._disputes.carried()):
             found.append(
                 f"this host leases {count_text(carried, 'address')} that it does not own, and is asking the owners. An"
@@ -319,12 +355,12 @@ class Views(Part):
             )
         return found
 
-    def _is_default(self, one: Cidr) -> bool:
+    def _is_default(self, cidr: Cidr) -> bool:
         """Whether an address comes from this range if the caller names no subnet."""
-        return any(one.range.intersect(source.subnet.range) for source in self.ranges.default)
+        return any(cidr.range.intersect(source.subnet.range) for source in self.ranges.default)
 
     def _health(self) -> HealthReport:
-        states = [m.health for m in self.members.all() if m.peer != self.me and not m.standing.gone]
+        states = [member.health for member in self.members.all() if member.peer != self.me and not member.standing.gone]
         return HealthReport(*map(states.count, (Health.ALIVE, Health.SUSPECT, Health.DEAD)))
 
     def ring(self) -> RingReport:
@@ -352,7 +388,7 @@ class Views(Part):
             if member.peer == self.me or (member.standing.gone and not member.address):
                 continue
             linked = self._links.link_to(member.peer) is not None
-            ranges = [self._share(one, member) for one in self.ranges.all]
+            ranges = [self._share(cidr, member) for cidr in self.ranges.all]
             counted = self._of_default(ranges)
             silent_s = 0 if member.health is Health.ALIVE else self.members.unreachable_s(member.peer, self.effects.now)
             shown.append(
@@ -360,8 +396,8 @@ class Views(Part):
                     *_name(member.peer),
                     address=member.address,
                     state=_state_of(member),
-                    owned=sum(one.owned for one in counted),
-                    free=sum(one.free for one in counted),
+                    owned=sum(share.owned for share in counted),
+                    free=sum(share.free for share in counted),
                     ranges=ranges,
                     last_seen_s=silent_s,
                     linked=linked,
@@ -376,22 +412,24 @@ class Views(Part):
     def in_doubt(self) -> ConflictsReport:
         shown = [
             ConflictReport.of(
-                Range(one.start, one.end),
-                self.holders.held(one.start, one.end),
-                self.effects.date(one.since_ms),
-                self._advice(one),
-                one.peers,
-                lost_leases=self.holders.without_lease(one.start, one.end),
+                Range(conflict.start, conflict.end),
+                self.holders.held(conflict.start, conflict.end),
+                self.effects.date(conflict.since_ms),
+                self._advice(conflict),
+                conflict.peers,
+                lost_leases=self.holders.without_lease(conflict.start, conflict.end),
             )
-            for one in sorted((*self.possession.conflicts.values(), *self._disputes.carried()))
+            for conflict in sorted((*self.possession.conflicts.values(), *self._disputes.carried()))
         ]
-        shown += (one for part in self._features for one in part.conflicts())
+        shown += (conflict for part in self._features for conflict in part.conflicts())
         shown += self._own_addresses()
         for pool, held in self.gateways.at_pool_gateways():
             router = f"the gateway of the pool {pool}"
             advice = f"{held.id} has {router}: give it another address"
-            advice += ". If it is the router, repeat its claim" if lasting_class(held.id) else ""
-            advice += ". If this host is the router, see docs/operations/warnings.md" if is_own_gateway(held) else ""
+            if lasting_class(held.id):
+                advice += ". If it is the router, repeat its claim"
+            if is_own_gateway(held):
+                advice += ". If this host is the router, see docs/operations/warnings.md"
             shown.append(ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=router))
         unleased = (at for at in self.unleased.taken if self.holders.stranger(at) and not self._is_recorded(at))
         return ConflictsReport([*shown, *map(self._stranger, unleased)])
@@ -400,7 +438,8 @@ class Views(Part):
         """Whether the device that has answered here is in a block, or has a lasting lease from another host."""
         if self.leases.block_over(address) is not None:
             return True
-        lease, mac = self.register.at(address), self.unleased.taken[address].answer.partition(" ")[0]
+        lease = self.register.at(address)
+        mac = self.unleased.taken[address].answer.partition(" ")[0]
         return lease is not None and mac in (lease.mac, lease.foreign.partition(" ")[0])
 
     def _own_addresses(self) -> Iterator[ConflictReport]:
@@ -436,16 +475,15 @@ class Views(Part):
                 f" issued again if no host objects. If {is_gone}, {remove}"
             )
         if rivals := self.holders.without_lease(conflict.start, conflict.end):  # nothing else names them
-            further = ", ".join(f"{_holder_of(one)} ({_addresses_of(one)})" for one in rivals[1:])
-            machines = ", ".join(one.id for one in rivals if one.class_ == MACHINE)
+            further = ", ".join(f"{_holder_of(rival)} ({_addresses_of(rival)})" for rival in rivals[1:])
+            machines = ", ".join(rival.id for rival in rivals if rival.class_ == MACHINE)
             first_step, last_step = self._advice_for(rivals[0])
-            sentences = (
-                first_step,
-                machines and f"Restart {machines}: an address from DHCP outlasts its lease",
-                further and f"Run `ringipam conflicts` again for what to do about {further}",
-                last_step,
-            )
-            return ". ".join(filter(None, sentences))
+            sentences = [first_step]
+            if machines:
+                sentences.append(f"Restart {machines}: an address from DHCP outlasts its lease")
+            if further:
+                sentences.append(f"Run `ringipam conflicts` again for what to do about {further}")
+            return ". ".join([*sentences, last_step])
         if removed:
             return (
                 f"{name_of(removed)} was removed while it was running: run `ringipam rejoin` there, and then `ringipam"
@@ -459,7 +497,7 @@ class Views(Part):
                 f" `ringipam remove-peer {again} --off`"
             )
         held = self.holders.held(conflict.start, conflict.end)
-        others = (f". To end the lease of {one.id}, {step}" for one in held if (step := instead_of_release(one)))
+        others = (f". To end the lease of {lease.id}, {step}" for lease in held if (step := instead_of_release(lease)))
         instead = "".join(islice(others, 2))
         if self.history.fenced:
             instead += ". This host is fenced and can resolve nothing, so do what `ringipam status` says next"
@@ -472,7 +510,8 @@ class Views(Part):
 
     def _advice_for(self, rival: Lease) -> tuple[str, str]:
         """Return how to free the address of a holder without a lease, and how to end the conflict afterwards."""
-        other, release = self.leases.at(rival.at), f"`ringipam release {quote(rival.id)} {rival.address}`"
+        other = self.leases.at(rival.at)
+        release = f"`ringipam release {quote(rival.id)} {rival.address}`"
         if rival.class_ in LASTING and other is None:
             return (
                 f"{rival.id} was given {rival.address} too, and has no lease now. Give it another address, and run"
