@@ -122,7 +122,7 @@ class World:
         self.founded = tuple(map(parse_cidr, [address_range] if isinstance(address_range, str) else address_range))
         """The ranges on every host's command line."""
         self.address_range = self.founded[0]
-        self.ranges = tuple(sorted(self.founded, key=lambda one: one.start))
+        self.ranges = tuple(sorted(self.founded, key=lambda cidr: cidr.start))
         """All ranges of the cluster, also those added later, as soon as one host has them on disk."""
         self.network = Network(self.loop, rng.fork(), self._deliver, self._life, codec=codec)
         self.requests: dict[int, Request] = {}
@@ -173,8 +173,9 @@ class World:
             peers = dial(name) if dial is not None else [other for other in names if other != name]
             self.add_host(name, init(name) if callable(init) else init, peers)
         self._rehook()
-        for checker in all_checkers(self) if checked else ():
-            self.watch(checker)
+        if checked:
+            for checker in all_checkers(self):
+                self.watch(checker)
         if start:
             for host in self.hosts.values():
                 host.start()
@@ -197,9 +198,9 @@ class World:
         """The hosts that must form one cluster in the end: no strangers, none that died or left for good."""
         return [host for host in self.hosts.values() if host.wanted and not host.stranger and not host.standing.gone]
 
-    def _apart(self, one: str, other: str) -> bool:
+    def _apart(self, name: str, other: str) -> bool:
         """Whether two hosts can never be linked. If a dead host splits the mesh, all links become possible."""
-        apart = one in self._linked and other in self._linked and other not in self._linked[one]
+        apart = name in self._linked and other in self._linked and other not in self._linked[name]
         return apart and self.diameter > 0
 
     @property
@@ -210,8 +211,14 @@ class World:
             return 1
         longest = 1
         for name in names:
-            reached, edge, far = {name}, [name], 0
-            while edge := [o for at in edge for o in self._linked.get(at, names) if o in names and o not in reached]:
+            reached = {name}
+            edge = [name]
+            far = 0
+            while True:
+                neighbours = [other for at in edge for other in self._linked.get(at, names)]
+                edge = [other for other in neighbours if other in names and other not in reached]
+                if not edge:
+                    break
                 reached.update(edge)
                 far += 1
             if len(reached) < len(names):
@@ -349,7 +356,7 @@ class World:
     def asked_for(self, host: str, holder: str) -> list[Verb]:
         """The pending requests that include this id."""
         verbs = [request.verb for request in self._open[host].values()]
-        return [verb for verb in verbs if any(getattr(one, "id", None) == holder for one in parts(verb))]
+        return [verb for verb in verbs if any(getattr(part, "id", None) == holder for part in parts(verb))]
 
     def cancel(self, request: Request) -> None:
         """Cancel a request, unless its answer is already on its way (as in the runtime)."""
@@ -381,16 +388,16 @@ class World:
         if not self.hosts[host].up and self.hosts[host].wanted:
             self.hosts[host].start()
 
-    def cut(self, one: str, other: str, *, both: bool = True) -> None:
+    def cut(self, name: str, other: str, *, both: bool = True) -> None:
         self.disturbed()
-        self.network.cut(one, other)
+        self.network.cut(name, other)
         if both:
-            self.network.cut(other, one)
+            self.network.cut(other, name)
 
-    def mend(self, one: str, other: str, *, both: bool = True) -> None:
-        self.network.mend(one, other)
+    def mend(self, name: str, other: str, *, both: bool = True) -> None:
+        self.network.mend(name, other)
         if both:
-            self.network.mend(other, one)
+            self.network.mend(other, name)
 
     def drop_next(self, kind: type) -> None:
         self.disturbed()
@@ -489,14 +496,14 @@ class World:
 
     def range_of(self, address: int) -> Cidr:
         """The range that an address lies in."""
-        return next(one for one in self.ranges if address in one.range)
+        return next(cidr for cidr in self.ranges if address in cidr.range)
 
     def _learn_ranges(self, host: Host) -> None:
         known = host.disk.durable.ranges
         if not host.stranger and len(known) > len(self.founded):
             new = {*(Cidr(*found) for found in known.items()), *self.ranges}
             if len(new) > len(self.ranges):
-                self.ranges = tuple(sorted(new, key=lambda one: one.start))
+                self.ranges = tuple(sorted(new, key=lambda cidr: cidr.start))
 
     def restarted(self, host: Host) -> None:
         self._learn_ranges(host)

@@ -45,7 +45,9 @@ SMALL: tuple[tuple[ModuleType, str, int], ...] = (
 @contextmanager
 def small_limits(*, on: bool, short: bool = False) -> Iterator[None]:
     """Within the block, the core has small limits if `on`, and the features have `short` times."""
-    wanted = (*(SMALL if on else ()), *(time for feature in mixed() for time in feature.short if short))
+    wanted = list(SMALL) if on else []
+    if short:
+        wanted += [time for feature in mixed() for time in feature.short]
     real = [(module, name, getattr(module, name)) for module, name, _ in wanted]
     for module, name, limit in wanted:
         setattr(module, name, limit)

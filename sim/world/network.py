@@ -106,9 +106,9 @@ class Network:
             for link in links.get(frozenset(direction), ()):
                 self._loop.after(self._rng.between(*CUT_NOTICED_MS), self._break_if_cut, link)
 
-    def cut_between(self, one: Sequence[str], other: Sequence[str]) -> None:
+    def cut_between(self, group: Sequence[str], other_group: Sequence[str]) -> None:
         """Block messages between two groups of hosts in both directions, until `mend_all`."""
-        pairs = {pair: None for a in one for b in other for pair in ((a, b), (b, a))}
+        pairs = {pair: None for host in group for other in other_group for pair in ((host, other), (other, host))}
         for pair in pairs:
             self._cuts[pair] = self._cuts.get(pair, 0) + 1
         for link, end in self._ends.items():
@@ -141,9 +141,9 @@ class Network:
         end = self._ends.get(link)
         return end.other_host if end is not None else ""
 
-    def linked(self, one: str, other: str) -> bool:
+    def linked(self, host: str, other: str) -> bool:
         """Whether two hosts have a connection that both consider open."""
-        return any((end.host, end.other_host) == (one, other) for end in self._ends.values())
+        return any((end.host, end.other_host) == (host, other) for end in self._ends.values())
 
     def slow(self, source: str, target: str, delay_ms: int) -> None:
         """Delay messages from `source` to `target` by that much; 0 ends it."""
@@ -156,13 +156,13 @@ class Network:
         """Hold back messages from `source` to `target` until then. They arrive in order."""
         self._clogs[source, target] = max(until, self._clogs.get((source, target), 0))
 
-    def reset(self, one: str, other: str) -> int:
+    def reset(self, host: str, other: str) -> int:
         """Reset all connections between two hosts and lose their messages. Returns the number of connections."""
-        torn = [link for link, end in self._ends.items() if (end.host, end.other_host) == (one, other)]
+        torn = [link for link, end in self._ends.items() if (end.host, end.other_host) == (host, other)]
         for link in torn:
             end = self._ends.pop(link)
             back = self._ends.pop(end.other_link, None)
-            self._loop.after(0, self._deliver, one, LinkDown(link, "connection reset"))
+            self._loop.after(0, self._deliver, host, LinkDown(link, "connection reset"))
             if back is not None:
                 self._loop.after(0, self._deliver, other, LinkDown(end.other_link, "connection reset"))
         return len(torn)
@@ -241,7 +241,9 @@ class Network:
             payload = encode(message)
             self.bytes += len(payload) + 4
             message = decode(payload)
-        weather, rng, now = self.weather, self._rng, self._loop.now
+        weather = self.weather
+        rng = self._rng
+        now = self._loop.now
         if self._lost(end, message):
             if self.on_send is not None:
                 self.on_send(end.host, end.other_host, message, now, None)

@@ -213,7 +213,9 @@ class _View:
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._of, name)
-        return (lambda *args, **options: self._ours(found(*args, **options))) if callable(found) else self._ours(found)
+        if callable(found):
+            return lambda *args, **options: self._ours(found(*args, **options))
+        return self._ours(found)
 
 
 # ── translation ──────────────────────────────────────────────────────────────────────────────────
@@ -241,7 +243,7 @@ class _Translator:
         """How values of this class are translated."""
         if not kind.__module__.startswith("ringipam"):
             if issubclass(kind, dict):
-                return lambda value: {self(key): self(one) for key, one in value.items()}
+                return lambda value: {self(key): self(inner) for key, inner in value.items()}
             if issubclass(kind, tuple | list | set | frozenset):
                 return lambda value: kind(map(self, value))
             return lambda value: value
@@ -271,7 +273,8 @@ class _Translator:
         if isinstance(unmoved := getattr(home, kind.__name__, None), type):
             return unmoved
         modules = [module for name, module in sys.modules.items() if name.partition(".")[0] == self._package]
-        found = [one for one in (vars(module).get(kind.__name__) for module in modules) if isinstance(one, type)]
+        namesakes = (vars(module).get(kind.__name__) for module in modules)
+        found = [namesake for namesake in namesakes if isinstance(namesake, type)]
         if not found:
             raise NotKnownError(f"{self._package} has no {kind.__name__}")
         names = {*_names(kind)}
