@@ -35,7 +35,9 @@ if TYPE_CHECKING:
     from sim.world.host import Host
 
 GATEWAY = "gateway"
-PAUSE_MS, TIMEOUT_MS, LIFE_MS = 700, 3_000, 45_000
+PAUSE_MS = 700
+TIMEOUT_MS = 3_000
+LIFE_MS = 45_000
 GATEWAYS_MAX = 3
 """Further ones go at once."""
 WAITS_MS, RESTS_MS = 10_000, 20_000
@@ -75,7 +77,7 @@ class NamedGateways(Checker):
         self._former: set[int] = set()
         """The addresses that were a gateway."""
         uses.sources.append(self._users)
-        uses.shares[GATEWAY] = lambda one, other: True
+        uses.shares[GATEWAY] = lambda first, second: True
         uses.excuses.append(self._excuse)
         uses.gateways_on = self._on
         world.watch(self)
@@ -103,11 +105,18 @@ class NamedGateways(Checker):
 
     def _named(self) -> int:
         """Any address, one in use, or one in use that its owner cannot name: these are the worst to ask for."""
-        world, rng, whole = self.world, self._rng, self.world.address_range.issuable
+        world = self.world
+        rng = self._rng
+        whole = self.world.address_range.issuable
         routed = (use for name in world.hosts for use in self._uses.on(name) if _has_ticket(use))
         used = [*self._uses.users(whole), *routed]
         worst = [use for use in used if use.host and use.kind != GATEWAY and self._is_hard_to_find(use)]
-        among = worst if worst and rng.chance(600) else used if rng.chance(500) else []
+        if worst and rng.chance(600):
+            among = worst
+        elif rng.chance(500):
+            among = used
+        else:
+            among = []
         span = rng.pick(among).span if among else whole
         return rng.between(span.start, span.end - 1)
 
@@ -145,11 +154,12 @@ class NamedGateways(Checker):
 
     def _check(self, add: _Add) -> None:
         add.is_certain = False
-        add.checked_ms, add.heard_by = self.world.loop.now, {_process(self.world.hosts[add.host])}
+        add.checked_ms = self.world.loop.now
+        add.heard_by = {_process(self.world.hosts[add.host])}
         self._ask(add, CheckGateway(add.address, has_ticket=any(map(_has_ticket, self._uses.users(add.use.span)))))
 
     def answered(self, request: Request) -> None:
-        add = next((one for verb, one in self._running if verb is request.verb), None)
+        add = next((running for verb, running in self._running if verb is request.verb), None)
         if add is None:
             return
         self._running.remove((request.verb, add))
@@ -204,7 +214,7 @@ class NamedGateways(Checker):
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         """What a host could know counts when it makes a lease. The holder begins to use that later."""
         for lease in _made(host, changes):
-            for add in (*self._up, *(one for _, one in self._running)):
+            for add in (*self._up, *(running for _, running in self._running)):
                 if add.address in lease.span and (why := self._why_issued(host, add, lease)):
                     add.excuses[lease.id] = why
                     if lease.class_ in ("group", "machine") or spare_pool(lease.id):
@@ -257,6 +267,6 @@ def _made(host: Host, changes: tuple[Change, ...]) -> Iterator[Lease]:
         if isinstance(change, PutLease):
             yield change.lease
         elif isinstance(change, PutRegistration):
-            one = change.registration
-            if one.held and one.claim.owner == host.settings.peer:
-                yield one.lease
+            registration = change.registration
+            if registration.held and registration.claim.owner == host.settings.peer:
+                yield registration.lease

@@ -208,9 +208,9 @@ class Operators(Orders):
 
     def _remove_dead(self, name: str, status: dict[str, Any], answer: dict[str, Any]) -> None:
         """Remove the peers of machines that are off, and those that `status` advises to remove."""
-        peers = {f"{one['name']}.{one['uid']}": one for one in answer["peers"]}
+        peers = {f"{member['name']}.{member['uid']}": member for member in answer["peers"]}
         advised = {peer for text in status["warnings"] for found in ADVISED.findall(text) for peer in found.split()}
-        off = {peer for peer, one in peers.items() if _is_silent(one) and self._is_off_for_good(peer, one)}
+        off = {peer for peer, member in peers.items() if _is_silent(member) and self._is_off_for_good(peer, member)}
         if self.is_tidying:
             off |= {peer for peer in self._former_peers & peers.keys() if peers[peer]["state"] == "dead"}
         else:
@@ -296,18 +296,18 @@ class Operators(Orders):
                 held.setdefault(max(start, lease.at), []).append(lease)
         self.world.mark("operators have resolved a conflict")
         lost = shown.get("lost_leases", ())
-        steps: list[tuple[str, Verb]] = [(name, Release(one["id"], lease=one["lease"])) for one in lost]
+        steps: list[tuple[str, Verb]] = [(name, Release(lease["id"], lease=lease["lease"])) for lease in lost]
         for address, leases in held.items():
             # It is often easiest to give another address to a container. Groups and spare addresses are not released.
             movable = sorted(
-                (one for one in leases if one.class_ in MOVABLE), key=lambda one: -MOVABLE.index(one.class_)
+                (lease for lease in leases if lease.class_ in MOVABLE), key=lambda lease: -MOVABLE.index(lease.class_)
             )
             movable = self._draw.shuffled(movable) if self._draw.chance(500) else movable
             while len(leases) > 1 and movable:
                 ended = movable.pop()
                 leases.remove(ended)
                 steps.append((ended.host, Release(ended.id, ended.at)))
-            for spare in [one for one in leases if spare_pool(one.id)]:
+            for spare in [lease for lease in leases if spare_pool(lease.id)]:
                 if len(leases) > 1 and spare.host in self.world.hosts:
                     leases.remove(spare)
                     self._stop_service(spare, answer)
@@ -325,7 +325,7 @@ class Operators(Orders):
     def _stop_service(self, spare: Lease, listed: LeaseList) -> None:
         """Stop what uses a spare address in conflict. Its host then gives it up."""
         assert self.world.features is not None
-        kept = {(one.id, one.at) for one in listed.leases if one.host == spare.host and one is not spare}
+        kept = {(lease.id, lease.at) for lease in listed.leases if lease.host == spare.host and lease is not spare}
         for stopper in self.world.features.uses.stoppers:
             stopper(spare.host, kept)
 
@@ -344,7 +344,9 @@ class Operators(Orders):
 
         This looks into the hosts, only to pick the worst moment for a mistake.
         """
-        host, features, address = self.world.hosts[name], self.world.features, parse_address(shown["first"])
+        host = self.world.hosts[name]
+        features = self.world.features
+        address = parse_address(shown["first"])
         assert features is not None
         ring = host.peer.ring if host.peer is not None else None
         parties = set(map(name_of, shown["peers"])) - {name}

@@ -152,9 +152,7 @@ class Orders:
     def _lacking(self, views: list[Host]) -> list[Cidr]:
         """The ranges to be added that one of these hosts lacks, unless it has an overlapping one instead."""
         known = [[Cidr(*found) for found in host.disk.durable.ranges.items()] for host in views if host.has_ring]
-        return [
-            new for new in self.adding if any(not any(one.range.intersect(new.range) for one in its) for its in known)
-        ]
+        return [new for new in self.adding if not all(_overlaps(new, ranges) for ranges in known)]
 
     def _ghosts(self, views: list[Host]) -> list[str]:
         """Peers to be removed, and removed ones that still own addresses, as any of these hosts sees it."""
@@ -235,7 +233,8 @@ class Orders:
             del self.leaving[host.name]  # it stays, as others still use addresses that it owns
             return
         assert host.peer is not None
-        for rival in list(host.peer.state.displaced) if isinstance(host.peer, Peer) else host.peer.rivals:
+        rivals = list(host.peer.state.displaced) if isinstance(host.peer, Peer) else host.peer.rivals
+        for rival in rivals:
             self.world.ask(host.name, Release(rival.id, lease=rival.lease))
         for start, end in doubtful:
             self._ask(host.name, Resolve(start, end))
@@ -290,3 +289,7 @@ class Orders:
         lacking = list(map(str, self._lacking(world.members())))
         wanted = f"to remove: {ghosts}; to add: {lacking}; not done on: {self._withheld()}; leaving: {self.leaving}"
         return f"{wanted}; fenced: {fenced}; said last: {said[-3:]}"
+
+
+def _overlaps(new: Cidr, ranges: list[Cidr]) -> bool:
+    return any(cidr.range.intersect(new.range) for cidr in ranges)

@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 
 USER, CLAIMANT = "user:wavers", "after-the-takeover"
 EARLIER, LATER = "user:before-the-takeover-", "user:after-the-takeover"
-TURN_MS, LATE_MS, PATIENCE_MS = 5_000, 2_500, 400
+TURN_MS = 5_000
+LATE_MS = 2_500
+PATIENCE_MS = 400
 SILENT_MS = 15_000
 """After this time, members stop waiting for a silent coordinator."""
 
@@ -50,14 +52,16 @@ class WaveringUser:
             if any(host.name == "h1" for host in hosts):  # in two rings, the id would mean two users
                 self._ask("h1")
             return
-        names = [one.name for one in hosts if one.disk.durable.meta.get("cluster") == self._uses.ring_of(held[0])]
+        names = [host.name for host in hosts if host.disk.durable.meta.get("cluster") == self._uses.ring_of(held[0])]
         if len(names) < 3:
             return
         first, second, *rest = names
         world.disturbed()
-        for slow in (first, *rest[1:]) if self._rng.chance(500) else (first,):
-            for other in (one for one in names if one != slow):
-                world.network.clog(slow, other, world.loop.now + PATIENCE_MS + self._rng.below(LATE_MS))
+        slow_hosts = (first, *rest[1:]) if self._rng.chance(500) else (first,)
+        for slow in slow_hosts:
+            for other in names:
+                if other != slow:
+                    world.network.clog(slow, other, world.loop.now + PATIENCE_MS + self._rng.below(LATE_MS))
         if self._rng.chance(500):
             self._ask(second)
         world.loop.after(1 + self._rng.below(PATIENCE_MS), self._release, first, second)
@@ -100,9 +104,8 @@ class _UnheardRemoval:
 
     def reached(self, point: str, host: Host, subject: object) -> bool:
         changes = subject if point == "durable" and isinstance(subject, tuple) else ()
-        if not any(
-            isinstance(one, PutRound) and one.round.done and self._target in one.round.targets for one in changes
-        ):
+        rounds = (change.round for change in changes if isinstance(change, PutRound))
+        if not any(round_.done and self._target in round_.targets for round_ in rounds):
             return False
         self.world.traps.remove(self)
         self.world.disturbed()
@@ -171,7 +174,7 @@ class UnheardTakeoverIsWithheld(Checker):
         crash_for(self.world, coordinator.name, LATE_MS)
         for other in sorted(self.world.hosts.keys() - {coordinator.name}):
             cut_for(self.world, coordinator.name, other, SILENT_MS)
-        done = (epoch for epoch, one in coordinator.disk.durable.rounds.items() if one.done)
+        done = (epoch for epoch, round_ in coordinator.disk.durable.rounds.items() if round_.done)
         self.world.loop.after(LATE_MS + TURN_MS, self._claim, coordinator, max(done))
 
     def _claim(self, host: Host, epoch: int) -> None:
@@ -188,7 +191,7 @@ class UnheardTakeoverIsWithheld(Checker):
 
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if host.settings.peer == self._withholds and any(
-            isinstance(one, PutRound) and one.round.done for one in changes
+            isinstance(change, PutRound) and change.round.done for change in changes
         ):
             self._withholds = ""
 
@@ -242,7 +245,7 @@ class RemovedCoordinatorChangesNoLease(Checker):
                 world.ask(target.name, ClaimAddress(LATER, earlier.at, earlier.prefix_len, LATE_MS))
             yield LATE_MS
             records = [host.disk.durable.members.get(peer) for host in helpers]
-            if all(one is not None and one.standing.gone for one in records) and not coordinator.up:
+            if all(record is not None and record.standing.gone for record in records) and not coordinator.up:
                 self._released = earlier.lease
                 self._aware = {host.settings.peer for host in helpers if _lease_on(host, LATER)}
         world.disturbed()
@@ -250,10 +253,13 @@ class RemovedCoordinatorChangesNoLease(Checker):
 
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if host.settings.peer in self._aware:
-            for one in (change.registration for change in changes if isinstance(change, PutRegistration)):
-                if one.held and one.lease.lease == self._released:
-                    self.fail(f"{host.name} has given {one.lease.address} of {LATER} back to {one.lease.id}")
+            registrations = (change.registration for change in changes if isinstance(change, PutRegistration))
+            for registration in registrations:
+                lease = registration.lease
+                if registration.held and lease.lease == self._released:
+                    self.fail(f"{host.name} has given {lease.address} of {LATER} back to {lease.id}")
 
 
 def _lease_on(host: Host, holder: str) -> Lease | None:
-    return next((one.lease for one in host.disk.durable.register.values() if one.held and one.lease.id == holder), None)
+    held = (registration.lease for registration in host.disk.durable.register.values() if registration.held)
+    return next((lease for lease in held if lease.id == holder), None)

@@ -31,9 +31,10 @@ class UnluckyUser:
     def _ask(self) -> None:
         world = self._world
         world.loop.after(PAUSE_MS, self._ask)
-        if found := [pair for one in self._uses.small_ranges() for pair in self._used_and_free(one.issuable)]:
+        if found := [pair for whole in self._uses.small_ranges() for pair in self._used_and_free(whole.issuable)]:
             name, address = self._rng.pick(found)
-            holder, length = f"{UNLUCKY}-{world.elapsed_ms}", world.range_of(address).prefix_len
+            holder = f"{UNLUCKY}-{world.elapsed_ms}"
+            length = world.range_of(address).prefix_len
             world.ask(name, ClaimAddress(holder, address, length, TIMEOUT_MS, labels={VIA: "cni"}, is_new=True))
 
     def _used_and_free(self, whole: Range) -> list[tuple[str, int]]:

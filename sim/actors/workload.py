@@ -164,7 +164,7 @@ class Users:
         rng = self._rng[host]
         ended = self.ended.get(host, frozenset())
         mine = [holder for holder in sorted(self.held[host]) if holder not in self.busy[host] and holder not in ended]
-        added = [one for one in self.world.ranges if one not in self.world.founded]
+        added = [cidr for cidr in self.world.ranges if cidr not in self.world.founded]
         if added and self._pairs[host].chance(ADDED):
             return Allocate(self._own_id(host), self._pairs[host].pick(added), self.timeout_ms[0])
         if self.together and self._pairs[host].chance(self.together):
@@ -224,7 +224,7 @@ class Users:
         """Ask for an address of each of two ranges, or of either of them, for a new or a known id."""
         rng = self._pairs[host]
         timeout = rng.pick(self.timeout_ms)
-        first, second = rng.shuffled([self._part(rng, one) for one in self.world.founded[:2]])
+        first, second = rng.shuffled([self._part(rng, cidr) for cidr in self.world.founded[:2]])
         if rng.chance(250):
             return Allocate(self._own_id(host), first, timeout, instead=(Source(second),))
         having = [holder for holder in mine if self.held[host][holder].class_ != BLOCK]
