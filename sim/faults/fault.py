@@ -56,16 +56,16 @@ def crash_for(world: World, host: str, for_ms: int) -> bool:
     return True
 
 
-def cut_for(world: World, one: str, other: str, for_ms: int, *, both: bool = True) -> None:
+def cut_for(world: World, name: str, other: str, for_ms: int, *, both: bool = True) -> None:
     if is_repairing(world):
         return
-    world.cut(one, other, both=both)
-    world.loop.after(for_ms, _mend, world, one, other, both)
+    world.cut(name, other, both=both)
+    world.loop.after(for_ms, _mend, world, name, other, both)
 
 
-def _mend(world: World, one: str, other: str, both: bool) -> None:
+def _mend(world: World, name: str, other: str, both: bool) -> None:
     world.disturbed()
-    world.mend(one, other, both=both)
+    world.mend(name, other, both=both)
 
 
 def ring_everywhere(world: World) -> bool:

@@ -68,7 +68,9 @@ def _switched_on_again(world: World, fault: Fault) -> bool:
     helpers = others(world, *(host.name for host in found))
     if not found or len(helpers) <= STAY:
         return False
-    host, away, coordinator = found[0], helpers[0], helpers[1]
+    host = found[0]
+    away = helpers[0]
+    coordinator = helpers[1]
     off_ms = AWAY_MS + fault.for_ms // 4
     crash_for(world, host.name, off_ms)
     isolate(world, replace(fault, hosts=(away.name,), for_ms=off_ms + 4_000 + fault.for_ms // 2))

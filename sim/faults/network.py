@@ -8,10 +8,10 @@ from sim.world.network import CALM_DELAY_MS
 
 
 def _split(world: World, fault: Fault) -> bool:
-    for one in fault.hosts:
+    for name in fault.hosts:
         for other in list(world.hosts):
             if other not in fault.hosts:
-                cut_for(world, one, other, fault.for_ms)
+                cut_for(world, name, other, fault.for_ms)
     return True
 
 
@@ -36,11 +36,12 @@ def _pair(world: World, fault: Fault) -> bool:
 
 def _bridge(world: World, fault: Fault) -> bool:
     """Split the hosts into two halves that are connected only through one host."""
-    between, rest = fault.hosts[0], [host for host in world.hosts if host != fault.hosts[0]]
+    between = fault.hosts[0]
+    rest = [host for host in world.hosts if host != fault.hosts[0]]
     half = len(rest) // 2
-    for one in rest[:half]:
+    for name in rest[:half]:
         for other in rest[half:]:
-            cut_for(world, one, other, fault.for_ms)
+            cut_for(world, name, other, fault.for_ms)
     return half > 0 and between in world.hosts
 
 

@@ -148,8 +148,8 @@ def _range_add(world: World, fault: Fault) -> bool:
 
 
 ADDED = tuple(
-    (parse_cidr(one), parse_cidr(other))
-    for one, other in (
+    (parse_cidr(first), parse_cidr(second))
+    for first, second in (
         ("10.100.0.0/26", "10.100.0.0/26"),
         ("10.101.0.0/28", "10.101.0.0/24"),
         ("fd02::/120", "fd02::/120"),

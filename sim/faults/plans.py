@@ -53,7 +53,10 @@ def _is_under_way(world: World) -> bool:
     if any(request.open and isinstance(request.verb, Prime | Apply) for request in world.requests.values()):
         return True
     stored = (host.disk.durable.documents for host in world.members())
-    plans = [{name: one[name] for name in one if name.startswith((POOL_PREFIX, GROUP_PREFIX))} for one in stored]
+    plans = [
+        {name: documents[name] for name in documents if name.startswith((POOL_PREFIX, GROUP_PREFIX))}
+        for documents in stored
+    ]
     return any(plan != plans[0] for plan in plans)
 
 
@@ -62,9 +65,9 @@ def _part(world: World, fault: Fault) -> None:
     world.mark("a plan was changed while hosts were parted")
     names = _rng(world, fault, "sides").shuffled(list(world.hosts))
     side = {fault.hosts[0], *names[: len(names) // 2]} - {fault.hosts[-1]}
-    one = [name for name in names if name in side]
-    for name in one:
-        for other in [other for other in names if other not in one]:
+    inside = [name for name in names if name in side]
+    for name in inside:
+        for other in [other for other in names if other not in inside]:
             cut_for(world, name, other, PARTED_MS + fault.for_ms)
 
 
@@ -126,9 +129,12 @@ def changes(rng: Rng, hosts: Sequence[str], quiet_ms: int, faulty_ms: int) -> li
     found = [_drawn(rng, "plan", hosts, BEGIN_MS, BEGIN_MS + 1)]
     since_ms, until_ms = max(BEGIN_MS + 3_000, quiet_ms), quiet_ms + faulty_ms
     found += [_drawn(rng, "block", hosts, BEGIN_MS + 2_000, since_ms) for _ in range(rng.below(4))]
-    for one in mixed():
-        found += [_drawn(rng, one.fault, hosts, since_ms + 1_000, since_ms + 7_000) for _ in range(one.early_faults)]
-    for kind, most in [("plan", 4), *((one.fault, one.faults_max) for one in mixed() if one.fault), ("printer", 2)]:
+    for feature in mixed():
+        found += [
+            _drawn(rng, feature.fault, hosts, since_ms + 1_000, since_ms + 7_000) for _ in range(feature.early_faults)
+        ]
+    of_features = [(feature.fault, feature.faults_max) for feature in mixed() if feature.fault]
+    for kind, most in [("plan", 4), *of_features, ("printer", 2)]:
         found += [_drawn(rng, kind, hosts, since_ms, until_ms) for _ in range(rng.below(most + 1))]
     return [*found, _drawn(rng, "claimed", hosts, since_ms, until_ms)]
 
@@ -158,7 +164,7 @@ KINDS: dict[str, Kind] = {
     name: Kind(A, _change(carry_out), f"with `--features`: {does}", apart=True, mixed=True)
     for name, carry_out, does in [
         ("plan", _plan, "an operator applies another address plan, or two do so at once"),
-        *((one.fault, _of_feature(one), one.does) for one in mixed() if one.fault),
+        *((feature.fault, _of_feature(feature), feature.does) for feature in mixed() if feature.fault),
         ("block", _block, "a network of containers gets a block, and keeps it for long"),
         ("printer", _printer, "a device gets an address by hand"),
         ("claimed", _claimed, "an allocated address is claimed, and `reconcile` does not name it"),

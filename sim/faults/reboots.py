@@ -58,7 +58,7 @@ def _reboot(world: World, fault: Fault) -> bool:
     """All machines lose power, or one does and comes back with an empty or an old disk."""
     if world.features is None:
         return False
-    if not any(isinstance(one, _Reboots) for one in world.checkers):
+    if not any(isinstance(checker, _Reboots) for checker in world.checkers):
         world.watch(_Reboots(world, world.features.uses))
     match fault.for_ms % 3:
         case 0:

@@ -1,6 +1,9 @@
 """Events of tier B that are no faults, as they last for a whole run with all features."""
 
-TWO_RINGS, MODE_AVAILABLE, DEVICES, OVERLAPS = "two-rings", "mode-available", "devices", "overlapping-commands"
+TWO_RINGS = "two-rings"
+MODE_AVAILABLE = "mode-available"
+DEVICES = "devices"
+OVERLAPS = "overlapping-commands"
 
 SITUATIONS = {
     TWO_RINGS: "two hosts have formed a ring of their own, and change to the first one",

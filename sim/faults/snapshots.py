@@ -79,9 +79,9 @@ def _live_clone(world: World, fault: Fault) -> bool:
     twin = world.copy_host(host, f"{host.name}-copy")
     twin.settings = replace(twin.settings, boot_id=host.settings.boot_id)
     parted_ms, half = PARTED_MS + fault.for_ms, len(rest) // 2
-    for one, unreached in ((host, [twin, *rest[:half]]), (twin, rest[half:])):
+    for clone, unreached in ((host, [twin, *rest[:half]]), (twin, rest[half:])):
         for other in unreached:
-            cut_for(world, one.name, other.name, parted_ms)
+            cut_for(world, clone.name, other.name, parted_ms)
     twin.start()
     world.ask(twin.name, Allocate(f"{twin.name}-0", None, parted_ms))
     return True
