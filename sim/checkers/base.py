@@ -52,7 +52,11 @@ def containers(request: Request) -> list[tuple[Verb, Leased]]:
     Spare addresses are left out too, as their host ends them without a release (`ReleasesFreeTheirOwn`).
     """
     found = answers(request)
-    return [(verb, one) for verb, one in found if one.lease.class_ not in LASTING and not spare_pool(one.lease.id)]
+    return [
+        (verb, leased)
+        for verb, leased in found
+        if leased.lease.class_ not in LASTING and not spare_pool(leased.lease.id)
+    ]
 
 
 def answers(request: Request) -> list[tuple[Verb, Leased]]:
@@ -79,7 +83,7 @@ def restored(changes: tuple[Change, ...]) -> set[str]:
     rivals = {change.key.removeprefix(keys.DISPLACED.name) for change in changes if type(change) is DropMeta}
     put = [change.lease for change in changes if type(change) is PutLease]
     ends = any(type(change) is DropLease for change in changes)
-    return {one.lease for one in put if restores(changes) or (ends and one.lease in rivals)}
+    return {lease.lease for lease in put if restores(changes) or (ends and lease.lease in rivals)}
 
 
 class Violation(Exception):  # noqa: N818  the word of the field

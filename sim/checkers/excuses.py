@@ -104,7 +104,7 @@ class Doubts:
 
         Its claims to all that it `owned` can contradict what others know, which is recorded as a conflict.
         """
-        self.forgotten.update(one.start for one in forgotten)
+        self.forgotten.update(span.start for span in forgotten)
         addresses = Intervals(sorted([*given, *forgotten]))
         self.lapses.append(Lapse(host.name, host.settings.peer, self.world.loop.now, known, why, addresses))
         self.forgetful.add(host.settings.peer)

@@ -27,8 +27,8 @@ def sources(verb: Allocate, ranges: Sequence[Cidr], host: Host) -> list[Source]:
         return [Source(found.subnet if found else pool_subnet(verb.pool, host.world.address_range), verb.span)]
     if verb.subnet is not None:
         return [Source(verb.subnet, verb.span, verb.avoid), *verb.instead]
-    family = min((one.family for one in ranges), default=4)
-    return [Source(one, verb.span, verb.avoid) for one in ranges if one.family == family]
+    family = min((cidr.family for cidr in ranges), default=4)
+    return [Source(cidr, verb.span, verb.avoid) for cidr in ranges if cidr.family == family]
 
 
 def closed(host: Host) -> Mapping[Cidr, str]:
@@ -61,7 +61,7 @@ def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) 
     for subnet, span, avoid, *_ in sources(verb, ranges, host):
         wanted = subnet.issuable if span is None else subnet.range.intersect(span)
         others = [block for block in blocks if not (may_name_block and block.covers(subnet.range))]
-        others += [one.range for one, state in closed(host).items() if state == RETIRED or subnet == one]
+        others += [cidr.range for cidr, state in closed(host).items() if state == RETIRED or subnet == cidr]
         for pool in pools:
             named = pool.subnet.range.covers(subnet.range) and (pool.admits(host.settings.tags) or not asked)
             others += pool.never_issued if named else (pool.subnet.range,)

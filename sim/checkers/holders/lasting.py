@@ -79,12 +79,12 @@ class LastingLeasesLast(Checker):
     def _count_copies(self, host: str, lease: Lease) -> None:
         """Two other hosts know the lease before its holder does. While fewer can be reached, one is enough."""
         known = self.world.hosts[host].disk.durable.members
-        members = {peer for peer, one in known.items() if one.standing is Standing.MEMBER}
+        members = {peer for peer, member in known.items() if member.standing is Standing.MEMBER}
         members.discard(self.world.hosts[host].settings.peer)
         wanted = min(self.world.copies, len(members))
         if self.world.loop.now - max(self.world.calm_since, self._started_ms) < SETTLED_MS or not self._all_up(members):
             wanted = min(wanted, 1)
-        knowing = sum(lease.at in one.disk.durable.register for one in self.world.hosts.values())
+        knowing = sum(lease.at in machine.disk.durable.register for machine in self.world.hosts.values())
         if knowing <= wanted and not self.world.doubts.forgetful:
             self.fail(f"{host} told {lease.id} of {lease.address}, which only {knowing} hosts know")
 

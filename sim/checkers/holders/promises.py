@@ -30,7 +30,9 @@ class OldDataIsVerified(Checker):
             knowing.discard(peer)
         self._knowing.pop(peer, None)
         if host.settings.verify and lapses and lapses[-1].peer == peer and host.name not in self.world.doubts.copies:
-            positions = {one.settings.peer: one.disk.durable.positions.get(peer) for one in self.world.members()}
+            positions = {
+                member.settings.peer: member.disk.durable.positions.get(peer) for member in self.world.members()
+            }
             self._knowing[peer] = {
                 other
                 for other, position in positions.items()
@@ -41,7 +43,7 @@ class OldDataIsVerified(Checker):
         if not (knowing := self._knowing.get(host.settings.peer)):
             return {}
         members = host.disk.durable.members
-        sound = (one.settings.peer for one in self.world.members() if one.name not in self.world.doubts.copies)
+        sound = (member.settings.peer for member in self.world.members() if member.name not in self.world.doubts.copies)
         if not any(peer in knowing and not members[peer].standing.gone for peer in sound):
             return {}
         uses = self._uses.users(self.world.address_range.range)
@@ -63,7 +65,11 @@ class FormerUsersStay(Checker):
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if isinstance(change, BeginAnew) and host in self._hosts and not host.fenced:
-                held = {one.lease.lease for one in host.disk.durable.register.values() if one.held}
+                held = {
+                    registration.lease.lease
+                    for registration in host.disk.durable.register.values()
+                    if registration.held
+                }
                 self._known[host.name] = change.peer, held
 
     def wiped(self, host: Host) -> None:
@@ -73,7 +79,7 @@ class FormerUsersStay(Checker):
         if not self._known or self._has_lost_data or self._uses.lapses or self.world.doubts.copies:
             return {}
         members = self.world.members()
-        if any(one not in members for one in self._hosts):
+        if any(joining not in members for joining in self._hosts):
             return {}
         numbers = {
             number
@@ -99,10 +105,11 @@ class RecoverySparesTheLiving(Checker):
             return
         if world.calm_since > world.doubts.copied_ms or not host.fenced:
             return  # it may not have been able to hear of its twin
-        sound = [one for one in world.members() if one.up and one not in (host, twin)]
-        near = [one for one in sound if world.network.linked(host.name, one.name)]
-        far = [one for one in sound if world.network.linked(twin.name, one.name)]
-        if any(world.network.linked(one.name, other.name) for one in near for other in far if other not in near):
+        sound = [member for member in world.members() if member.up and member not in (host, twin)]
+        near = [member for member in sound if world.network.linked(host.name, member.name)]
+        far = [member for member in sound if world.network.linked(twin.name, member.name)]
+        only_far = [member for member in far if member not in near]
+        if any(world.network.linked(here.name, there.name) for here in near for there in only_far):
             self.fail(f"{host.name} takes over the leases of {host.settings.peer}, which is running on {twin.name}")
 
 

@@ -62,7 +62,7 @@ class ReleasedAddressesRest(Checker):
                 case _:
                     pass
         for address in dropped:
-            if not any(address in one.range for one in self.world.ranges):
+            if not any(address in cidr.range for cidr in self.world.ranges):
                 continue  # it was unique by routes
             self._released[address] = self.world.loop.now
             excluded = any(address in kept for kept in host.settings.excluded)
@@ -99,7 +99,7 @@ class ReleasedAddressesRest(Checker):
             verb
             for verb in self.world.wanted(host.name, lease.id)
             if isinstance(verb, Allocate)
-            and any(network(one.subnet) == lease.subnet for one in sources(verb, ranges, host))
+            and any(network(source.subnet) == lease.subnet for source in sources(verb, ranges, host))
         ]
         pieces = [offered(host, verb, ranges, asked=True) for verb in asked]
         return min((sum(self._free(host, *piece) for piece in found) for found in pieces), default=0)

@@ -20,7 +20,9 @@ class RoutesLeadToTheContainers(Checker):
         for host in members:
             routes = _routes(host)
             for other in members:
-                for lease in other.peer.leases.values() if other.peer is not None else ():
+                if other.peer is None:
+                    continue
+                for lease in other.peer.leases.values():
                     matching = [(length, to) for (start, end, length), to in routes if start <= lease.at < end]
                     leads_to = max(matching, default=(0, host.name))[1]
                     if leads_to != other.name and self._owned_by(other, lease.at):
@@ -30,7 +32,7 @@ class RoutesLeadToTheContainers(Checker):
     def _owned_by(host: Host, address: int) -> bool:
         """Whether the host owns the address, and may issue it. Only daemons tell others which further ones they use."""
         assert host.peer is not None
-        if any(address in one for one in host.settings.excluded):
+        if any(address in excluded for excluded in host.settings.excluded):
             return False
         pools = read_documents(host.peer.shared.contents).pool.values()
         if any(pool.announce and address in pool.subnet.range for pool in pools):
@@ -43,4 +45,4 @@ def _routes(host: Host) -> list[tuple[tuple[int, int, int], str]]:
     assert host.peer is not None
     effects = host.peer.step(Asked(0, FindRoutes()), host.clock.now(host.world.loop.now))
     found: Any = next(effect.answer for effect in effects if isinstance(effect, Reply))
-    return [((*one.prefix.range, one.prefix.prefix_len), one.host) for one in found.others]
+    return [((*route.prefix.range, route.prefix.prefix_len), route.host) for route in found.others]

@@ -28,7 +28,7 @@ class ReleasesFreeTheirOwn(Checker):
 
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         leases = self._leases[host.name]
-        shared = {one.registration.lease.lease for one in changes if isinstance(one, PutRegistration)}
+        shared = {change.registration.lease.lease for change in changes if isinstance(change, PutRegistration)}
         for change in changes:
             if isinstance(change, PutLease):
                 leases[change.lease.lease] = change.lease
@@ -56,7 +56,8 @@ class ReleasesFreeTheirOwn(Checker):
             self.fail(f"{host.name} frees {lease.address}, the lease {lease.lease} of {lease.id}, on {said}")
         if isinstance(verb, Reconcile):
             shown, since = self._since[lease.lease]
-            age_ms, real_ms = host.clock.now(self.world.loop.now) - shown, self.world.loop.now - since
+            age_ms = host.clock.now(self.world.loop.now) - shown
+            real_ms = self.world.loop.now - since
             if abs(age_ms - real_ms) > real_ms // 10 + 1:  # the clock was set since, in either direction
                 age_ms = real_ms * 11 // 10  # the most that a clock which runs fast can have counted
             if age_ms < verb.older_than_ms and (since > self.world.clocks_stepped or self.world.strict):

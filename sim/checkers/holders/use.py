@@ -154,7 +154,7 @@ class EachAddressHasOneUser(Checker):
 
     def small_ranges(self) -> list[Cidr]:
         """The ranges in which addresses run short. Larger ones take too long to look through."""
-        return [one for one in self.world.ranges if one.size <= SMALL]
+        return [cidr for cidr in self.world.ranges if cidr.size <= SMALL]
 
     def on(self, host: str) -> list[Use]:
         """The containers and blocks of a host."""
@@ -182,8 +182,8 @@ class EachAddressHasOneUser(Checker):
         """Note a `--take` that was carried out while another host uses the address."""
         if not (isinstance(event, Asked) and isinstance(event.verb, Resolve) and event.verb.take):
             return
-        replies = (one for one in effects if isinstance(one, Reply) and one.request == event.request)
-        if any(isinstance(one.answer, ResolvedReport) for one in replies):
+        replies = (effect for effect in effects if isinstance(effect, Reply) and effect.request == event.request)
+        if any(isinstance(reply.answer, ResolvedReport) for reply in replies):
             span = Range(event.verb.start, event.verb.end)
             self._taken.add(*span)
             for use in self.users(span):
@@ -215,10 +215,10 @@ class EachAddressHasOneUser(Checker):
             if lease.class_ == "group" or lease.id.startswith(SPARE):
                 continue  # their kernels say when they are used
             use = self._use(request.host, lease)
-            since = (one for one in self._releases if one.open or one.asked_ms >= request.asked_ms)
+            since = (release for release in self._releases if release.open or release.asked_ms >= request.asked_ms)
             if lease.lease in self._told and isinstance(verb, ClaimAddress) and lease.id.startswith(BRIDGE):
                 self._told[lease.lease] = use._replace(lease=replace(lease, class_=STATIC))  # no list has to name it
-            if lease.lease in self._told or any(self._ends(one, use) for one in since):
+            if lease.lease in self._told or any(self._ends(release, use) for release in since):
                 continue
             self.begins(use)
             self._meets(use, self._leased_groups(use))
@@ -283,7 +283,8 @@ class EachAddressHasOneUser(Checker):
 
     def _is_reported(self, owner: str, holder: str, lease: Lease, address: int) -> bool:
         """Whether a host has told the owner of a lease, and still would."""
-        host, peer = self.world.hosts[holder], self._reported.get(owner, {}).get((lease.lease, address))
+        host = self.world.hosts[holder]
+        peer = self._reported.get(owner, {}).get((lease.lease, address))
         goes_on = peer == host.settings.peer and lease.lease in host.disk.durable.leases
         return goes_on and address not in self._taken
 
@@ -329,19 +330,22 @@ class EachAddressHasOneUser(Checker):
         unnoticed = [lapse.addresses for lapse in self.lapses if lapse.noticed_ms is None]
         managed = self.world.members()[0].disk.durable.ranges  # without those of a ring that was given up
         ranges = (whole for whole in self.small_ranges() if whole.start in managed)
-        for one, other in combinations((use for whole in ranges for use in self.users(whole.range)), 2):
-            shared = one.span.intersect(other.span)
-            if shared is None or self._agree(one, other) or self.ring_of(one) != self.ring_of(other):
+        for first, second in combinations((use for whole in ranges for use in self.users(whole.range)), 2):
+            shared = first.span.intersect(second.span)
+            if shared is None or self._agree(first, second) or self.ring_of(first) != self.ring_of(second):
                 continue
             if not any(shared.start in addresses for addresses in (self._taken, *unnoticed)):
-                self.fail(f"{address_text(shared.start)} is used by the {one}, and by the {other}: no host shows that")
+                self.fail(
+                    f"{address_text(shared.start)} is used by the {first}, and by the {second}: no host shows that"
+                )
 
     # ── tier B and known limits ──────────────────────────────────────────────────────────────────
 
     def _excuse(self, address: int, new: Use, old: Use) -> str:
         """Why nobody could know that the address has a holder, or ""."""
-        if why := next(filter(None, (excuse(new, old) for excuse in self.excuses)), ""):
-            return why
+        for excuse in self.excuses:
+            if why := excuse(new, old):
+                return why
         hosts = {self._known_by(new), self._known_by(old)}
         offering = {use.host for use in (new, old) if use.kind == OFFER}
         serving = {use.host for use in (new, old) if use.kind == "group" or (use.lease and use.lease.ticket)}
@@ -379,16 +383,19 @@ class EachAddressHasOneUser(Checker):
     def _granted_by_twins(self, address: int, hosts: set[str]) -> bool:
         """Whether two hosts each own an address by their disk, while twins may both have granted it."""
         both = (self.world.hosts[name] for name in hosts if name)
-        owners = {one.name for one in both if any(address in mine for mine in owned_by(one.disk.durable, one))}
+        owners = {host.name for host in both if any(address in mine for mine in owned_by(host.disk.durable, host))}
         doubts = self.world.doubts
         return bool(doubts.copies) and doubts.excuses(address, address + 1) and len(hosts) == 2 and owners == hosts
 
     def _twin_has_answered(self, use: Use, address: int) -> bool:
         """Whether only the twin of a host knows that a use has to end, and the host cannot be heard."""
-        doubts, hosts, name = self.world.doubts, self.world.hosts, use.host
+        doubts = self.world.doubts
+        hosts = self.world.hosts
+        name = use.host
         if name not in doubts.copies or self.heard(doubts.copied_ms, name):
             return False
-        own, twins = (hosts[one].disk.durable.register.get(address) for one in (name, doubts.copies[name]))
+        own = hosts[name].disk.durable.register.get(address)
+        twins = hosts[doubts.copies[name]].disk.durable.register.get(address)
         if own is None or twins is None or twins.stamp <= own.stamp:
             return False
         has_agreed = twins.lease.is_ending and not own.lease.is_ending  # it may hear of the release only later
@@ -401,8 +408,10 @@ class EachAddressHasOneUser(Checker):
         """The only host that knows of a use, or "" if all may know it. They learn of a device soon after its claim."""
         if use.kind != "device" or use.lease is None:
             return use.host
-        changes = [host.disk.durable.register.get(use.span.start) for host in self.world.hosts.values()]
-        return "" if any(one is not None and one.lease.id == use.holder for one in changes) else use.lease.host
+        registrations = [host.disk.durable.register.get(use.span.start) for host in self.world.hosts.values()]
+        if any(registration is not None and registration.lease.id == use.holder for registration in registrations):
+            return ""
+        return use.lease.host
 
     def heard(self, since_ms: int | None, *hosts: str) -> bool:
         """Whether these hosts could be heard for long enough since then, and since the last fault.

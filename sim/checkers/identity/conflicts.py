@@ -39,7 +39,7 @@ class NobodyIsContested(Checker):
         """
         if not self.world.small_limits or host.peer is None or host.peer.ring is None:
             return False
-        first, last = next(one.range for one in self.world.ranges if start in one.range)
+        first, last = next(cidr.range for cidr in self.world.ranges if start in cidr.range)
         ever = self.world.doubts.ever
         between = ever.first(first, start + 1) is not None and ever.first(end - 1, last) is not None
         return between or ever.first(*host.peer.ring.contiguous_range(start)) is not None

@@ -79,4 +79,4 @@ def _carries(host: Host, address: int) -> bool:
     """Whether `conflicts` shows an address that was never this peer's own, for which it stores no conflict."""
     assert host.peer is not None
     carried = host.peer.disputes.carried() if isinstance(host.peer, Peer) else host.peer.carried()
-    return any(one.start <= address < one.end for one in carried)
+    return any(conflict.start <= address < conflict.end for conflict in carried)

@@ -73,10 +73,10 @@ class LostMemoryIsNoticed(Checker):
 
     def _look_at_twins(self) -> None:
         hosts = [self.world.hosts[name] for name in self.world.doubts.copies]
-        one, other = hosts[:2]
-        same = one.settings.peer == other.settings.peer
-        if same and one.up and other.up and not one.fenced and not other.fenced:
-            self.fail(f"{one.name} and {other.name} both run as {one.settings.peer}, and neither has noticed")
+        first, second = hosts[:2]
+        same = first.settings.peer == second.settings.peer
+        if same and first.up and second.up and not first.fenced and not second.fenced:
+            self.fail(f"{first.name} and {second.name} both run as {first.settings.peer}, and neither has noticed")
 
     def settled(self) -> None:
         for number, knowing in self._knowing.items():

@@ -28,7 +28,7 @@ class EveryLeaseWasAskedFor(Checker):
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         waiting = self._waiting.setdefault(host.name, {})
         if type(event) is Asked:
-            waiting[event.request] = [_holder(one) for one in parts(event.verb)]
+            waiting[event.request] = [_holder(part) for part in parts(event.verb)]
         elif type(event) is Cancelled:
             waiting.pop(event.request, None)
         for effect in effects:

@@ -31,10 +31,12 @@ class AnswersFitTheQuestion(Checker):
                     pass
 
     def _allocated(self, host: str, verb: Allocate, leased: Leased) -> None:
-        lease, address, asked = leased.lease, leased.lease.at, self.world.hosts[host]
+        lease = leased.lease
+        address = leased.lease.at
+        asked = self.world.hosts[host]
         # There may have been no IPv4 range when the address was requested.
         wanted = [*sources(verb, self.world.ranges, asked), *sources(verb, self.world.founded, asked)]
-        source = next((one for one in wanted if network(one.subnet) == lease.subnet), None)
+        source = next((candidate for candidate in wanted if network(candidate.subnet) == lease.subnet), None)
         if verb.pool and not leased.new and wanted[0].subnet.range.covers(lease.block.range):
             source = wanted[0]  # the pool has grown since
         subnet = verb.subnet or " or ".join(map(str, self.world.ranges))
@@ -53,7 +55,8 @@ class AnswersFitTheQuestion(Checker):
             self.fail(f"{host} gave {verb.id} the lease of {lease.labels}, who asked for {verb.labels}")
 
     def _block(self, host: str, verb: AllocateBlock, lease: Lease) -> None:
-        within, block = [verb.subnet] if verb.subnet else self.world.ranges, lease.block.range
+        within = [verb.subnet] if verb.subnet else self.world.ranges
+        block = lease.block.range
         whole = lease.class_ == BLOCK and lease.prefix_len == lease.subnet.prefixlen == verb.prefix_len
-        if not whole or not any(one.range.covers(block) for one in within) or lease.at != block.start:
+        if not whole or not any(cidr.range.covers(block) for cidr in within) or lease.at != block.start:
             self.fail(f"{host} gave {lease.subnet} to {verb.id}, who asked for a /{verb.prefix_len}")

@@ -47,7 +47,7 @@ class SameAnswerAgain(Checker):
         first = verb.subnet or f"any of IPv{family_of(lease.at)}"
         subnets = " or ".join(map(str, (first, *(source.subnet for source in verb.instead))))
         key = (request.host, verb.id, subnets, verb.labels.get(NETWORK, ""))
-        shared = [other for other, its in self._told.items() if its.lease == lease.lease and other[:3] == key[:3]]
+        shared = [other for other, told in self._told.items() if told.lease == lease.lease and other[:3] == key[:3]]
         if verb.same and any(other[3] not in ("", key[3]) for other in shared):
             self.fail(f"{request.host} gave two interfaces of {verb.id} one address, {lease.address}")
         before = self._told.setdefault(key, lease)

@@ -104,7 +104,7 @@ class NobodyWasToldTwice(Checker):
         That holds for its own host too, which forgets the lasting leases when it becomes a new peer (strict seed 2052).
         """
         known = (host.disk.durable.register.get(address) for host in self.world.hosts.values())
-        return any(one is not None and one.lease.lease == told.lease for one in known)
+        return any(registration is not None and registration.lease.lease == told.lease for registration in known)
 
     def _hold(self, host: str, lease: Lease) -> None:
         now = _Told(host, lease.id, lease.lease)

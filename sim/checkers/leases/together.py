@@ -45,7 +45,7 @@ class NothingIsHalfDone(Checker):
             if type(effect) is Reply and isinstance(effect.answer, AllLeased):
                 leased = effect.answer.leased
                 verb = self.world.requests[effect.request].verb
-                made = frozenset(one.lease.lease for one in leased if one.new)
+                made = frozenset(part.lease.lease for part in leased if part.new)
                 if not isinstance(verb, AllocateAll) or len(leased) != len(verb.requests) or not made <= numbers:
                     self.fail(f"{host.name} answers {verb} with {effect.answer}, and leased {sorted(numbers)}")
                 if made:

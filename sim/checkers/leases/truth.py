@@ -93,7 +93,9 @@ class NoSpaceIsTrue(Checker):
         return any(host.peer.space.pick(*piece) is not None for piece in pieces)
 
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
-        for wanted in chain.from_iterable(self._open.values()) if self._open else ():
+        if not self._open:
+            return
+        for wanted in chain.from_iterable(self._open.values()):
             if host.name in wanted.free and not self._free(host, wanted.asker, wanted.verb):
                 del wanted.free[host.name]
 
@@ -114,6 +116,6 @@ class NoSpaceIsTrue(Checker):
         was_short = searched_ms > 0 and self.world.loop.now - request.asked_ms - searched_ms < ENOUGH_MS
         if isinstance(request.answer, RequestTimeoutError) and was_short and found[0].verb.timeout_ms <= EXCUSED_MS_MAX:
             return
-        if isinstance(request.answer, NoSpaceError | RequestTimeoutError) and all(one.free for one in found):
-            free = sorted({name for one in found for name in one.free})
+        if isinstance(request.answer, NoSpaceError | RequestTimeoutError) and all(wanted.free for wanted in found):
+            free = sorted({name for wanted in found for name in wanted.free})
             self.fail(f"{request.host} said {request.answer} while {free} had free addresses")

@@ -238,19 +238,19 @@ def _gained(now: Possession, before: Possession) -> Possession:
     return now[0], gained
 
 
-def overlap(one: list[Range], two: list[Range]) -> Range | None:
+def overlap(first: list[Range], second: list[Range]) -> Range | None:
     """The first overlap of two sorted lists of ranges. It is fast if the first list is short."""
-    return next(overlaps(one, two), None)
+    return next(overlaps(first, second), None)
 
 
-def overlaps(one: list[Range], two: list[Range]) -> Iterator[Range]:
+def overlaps(first: list[Range], second: list[Range]) -> Iterator[Range]:
     """The overlaps of two sorted lists of ranges."""
-    if not two:
+    if not second:
         return
-    for start, end in one:
-        at = max(0, bisect_right(two, (start, start)) - 1)
-        while at < len(two) and two[at].start < end:
-            lo, hi = max(start, two[at].start), min(end, two[at].end)
+    for start, end in first:
+        at = max(0, bisect_right(second, (start, start)) - 1)
+        while at < len(second) and second[at].start < end:
+            lo, hi = max(start, second[at].start), min(end, second[at].end)
             if lo < hi:
                 yield Range(lo, hi)
             at += 1

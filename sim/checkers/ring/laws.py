@@ -42,25 +42,25 @@ class RingsJoinInAnyOrder(Checker):
         rings = [host.peer.ring, *(p.ring for p in same[:2] if p.ring is not None)]
         while len(rings) < 3:
             rings.append(rings[0])
-        one, two, three = rings
-        there = _joined(_joined(one, two), three)
+        own, second, third = rings
+        there = _joined(_joined(own, second), third)
         there.check()
-        if there != _joined(three, _joined(two, one)):
+        if there != _joined(third, _joined(second, own)):
             self.fail(f"the ring of {host.name} and two others join to different rings in different orders")
-        if _joined(there, one) != there or _joined(one, there) != there:
+        if _joined(there, own) != there or _joined(own, there) != there:
             self.fail(f"the ring of {host.name} is not contained in its join with others")
         last = self._last.get(host.name)
-        if last is not None and _joined(one, last) != one:
+        if last is not None and _joined(own, last) != own:
             self.fail(f"the ring of {host.name} went back behind what it was before")
-        self._last[host.name] = _copied(one)
+        self._last[host.name] = _copied(own)
 
 
 def _copied(ring: Ring) -> Ring:
     return Ring.from_tokens(ring.address_range, ring.tokens())
 
 
-def _joined(one: Ring, two: Ring) -> Ring:
+def _joined(first: Ring, second: Ring) -> Ring:
     """The join as a new ring."""
-    ring = _copied(one)
-    ring.join(two.segments())
+    ring = _copied(first)
+    ring.join(second.segments())
     return ring

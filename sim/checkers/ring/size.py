@@ -24,7 +24,7 @@ FIXED_TOKENS_MAX = 2
 class RingStaysSmall(Checker):
     def finished(self) -> None:
         ranges = self.world.ranges
-        if not self.world.rested or any(one.size < ROOMY for one in ranges):
+        if not self.world.rested or any(cidr.size < ROOMY for cidr in ranges):
             return
         members = {host.settings.peer: host.peer for host in self.world.members() if host.peer is not None}
         leases = sum(len(peer.leases) for peer in members.values())
@@ -60,5 +60,5 @@ class RingStaysSmall(Checker):
 def _tokens(ring: Ring) -> int:
     """Neighbours with one owner and different epochs count as one token, as their owner must not merge them."""
     claims = [claim for _, claim in ring.tokens()]
-    apart = sum(1 for one, two in pairwise(claims) if one.owner == two.owner and one.epoch != two.epoch)
+    apart = sum(1 for left, right in pairwise(claims) if left.owner == right.owner and left.epoch != right.epoch)
     return len(claims) - apart

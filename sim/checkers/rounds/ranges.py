@@ -70,12 +70,12 @@ class NewRangesAreKnownToTwo(Checker):
         for change in changes:
             if type(change) is PutLease and not host.stranger and not change.lease.ticket:  # or it is by routes
                 at = change.lease.at
-                if not any(at in one.range for one in self.world.founded):
+                if not any(at in cidr.range for cidr in self.world.founded):
                     self._look(host, at)
 
     def _look(self, host: Host, address: int) -> None:
         others = [other for other in self.world.hosts.values() if other is not host and not other.stranger]
-        if any(address in one.range for other in others for one in _ranges(other)):
+        if any(address in cidr.range for other in others for cidr in _ranges(other)):
             return
         known = host.disk.durable.members.items()
         left = [peer for peer, member in known if peer != host.settings.peer and not member.standing.gone]

@@ -141,8 +141,9 @@ class PromisesAreKept(Checker):
             envelope = effect.message if isinstance(effect, Send) else None
             if not isinstance(envelope, Envelope) or envelope.origin not in ("", host.settings.peer):
                 continue
-            for segment in envelope.body.segments if isinstance(envelope.body, Grant) else ():
-                self._look(host, segment.claim.owner, segment.start)
+            if isinstance(envelope.body, Grant):
+                for segment in envelope.body.segments:
+                    self._look(host, segment.claim.owner, segment.start)
 
     def _look(self, host: Host, owner: str, start: int) -> None:
         barred = any(owner in targets for targets in self._pledges[host.name].values())
