@@ -52,4 +52,4 @@ def standard_checkers(world: World) -> list[Checker]:
     """New checkers for one run of a profile, beside those of the features."""
     if world.damage:  # most others would have to learn of each event of tier B
         return [NoAddressPossessedTwice(world), Convergence(world)]
-    return [one for one in all_checkers(world) if type(one).__name__ not in NOT_WITH_FEATURES]
+    return [checker for checker in all_checkers(world) if type(checker).__name__ not in NOT_WITH_FEATURES]

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import traceback
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TextIO
 
 from ringipam.api.cluster import Prime
@@ -93,9 +95,11 @@ class Run:
         self.world = world = _world(plan, rng.fork(), Trace(trace_file), checked)
         world.orders.tidies = True
         world.strict, world.damage = plan.strict, plan.damage
-        for checker in profiles.standard_checkers(world) if plan.keeps_assumptions and checked else ():
-            world.watch(checker)
+        if plan.keeps_assumptions and checked:
+            for checker in profiles.standard_checkers(world):
+                world.watch(checker)
         various = variety(plan.seed)
+        lasting = 2 * LASTING if plan.features else LASTING
         world.small_limits = various.small_limits
         self._start_rng = rng.fork()
         self.users: Users | Script = Users(
@@ -108,7 +112,7 @@ class Run:
             release=rng.between(200, 480),
             special=various.special,
             together=0 if plan.features else various.together,
-            lasting=(2 * LASTING if plan.features else LASTING) if plan.copies else 0,
+            lasting=lasting if plan.copies else 0,
             all_end=various.housekeeping_ms > 0,
             timeout_ms=SHORT_WAITS_MS if plan.features else WAITS_MS,
         )
@@ -191,17 +195,19 @@ def run(plan: Plan, trace_file: TextIO | None = None) -> Result:
 
 def _faults(world: World, plan: Plan, rng: Rng) -> list[Fault]:
     """Draw the faults of a run, in the order in which they strike."""
-    hosts, is_swarm = list(world.hosts), plan.faults in ("swarm", "careful", "tier-a", "all")
+    hosts = list(world.hosts)
+    is_swarm = plan.faults in ("swarm", "careful", "tier-a", "all")
     faults = draw(rng, plan.faults, hosts, plan.faulty_ms, only_a=plan.keeps_assumptions)
     if is_swarm:
         faults += besides(world.stream("ranges"), "range-add", variety(plan.seed).added, hosts, plan.faulty_ms)
         faults.sort(key=lambda fault: fault.at_ms)
     if plan.features:
-        rare = reboots.KINDS if plan.keeps_assumptions else snapshots.KINDS | reboots.KINDS
-        for kind in rare if is_swarm else ():
-            own = world.stream(kind)
-            times = own.chance(REBOOTS if plan.keeps_assumptions else snapshots.SHARE)
-            faults += besides(own, kind, times, hosts, plan.faulty_ms)
+        if is_swarm:
+            rare = reboots.KINDS if plan.keeps_assumptions else snapshots.KINDS | reboots.KINDS
+            for kind in rare:
+                own = world.stream(kind)
+                times = own.chance(REBOOTS if plan.keeps_assumptions else snapshots.SHARE)
+                faults += besides(own, kind, times, hosts, plan.faulty_ms)
         if plan.damage in KINDS:
             faults += besides(world.stream("damage"), plan.damage, 1, hosts, plan.faulty_ms)
         faults = [replace(fault, at_ms=fault.at_ms and fault.at_ms + plan.quiet_ms) for fault in faults]
@@ -209,6 +215,23 @@ def _faults(world: World, plan: Plan, rng: Rng) -> list[Fault]:
     if plan.released:
         faults += upgrades(world.stream("upgrades"), hosts, plan.faulty_ms)
     return sorted(faults, key=lambda fault: fault.at_ms)
+
+
+def _init(name: str, *, mode: str, first: str, members: list[str], misled: str, apart: Sequence[str]) -> str | None:
+    """The `--init` of a host."""
+    match mode:
+        case _ if name in apart:
+            return f"consensus={len(apart)}"
+        case "consensus" if name == misled:
+            return "consensus=2"
+        case "consensus":
+            return f"consensus={len(members)}" if name in members else "observer"
+        case "alone":
+            return "alone" if name == first else "observer"
+        case "seed":
+            return f"seed={','.join(members)}"
+        case _:
+            return None
 
 
 def _world(plan: Plan, rng: Rng, trace: Trace, checked: bool) -> World:
@@ -229,7 +252,10 @@ def _world(plan: Plan, rng: Rng, trace: Trace, checked: bool) -> World:
 
     various = variety(plan.seed)
     if plan.features:
-        address_range, codec, excluded, checked = RANGES[plan.seed % len(RANGES)], False, (), False
+        address_range = RANGES[plan.seed % len(RANGES)]
+        codec = False
+        excluded = ()
+        checked = False
         quarantine_ms = rng.pick((2_000, 30_000))
     if plan.keeps_assumptions:
         misled = ""  # all hosts are configured alike
@@ -237,42 +263,37 @@ def _world(plan: Plan, rng: Rng, trace: Trace, checked: bool) -> World:
     linked = None
     if various.sparse:
         # Ballots are not relayed, so all founders must be linked with each other.
-        members, misled, mode = few, "", "alone" if mode == "listed" else mode
+        members = few
+        misled = ""
+        if mode == "listed":
+            mode = "alone"
         linked = sparse(names, len(few), Rng(seed))
     if apart:
-        members, misled, mode, itself = [name for name in names if name not in apart], "", "consensus", ()
+        members = [name for name in names if name not in apart]
+        misled = ""
+        mode = "consensus"
+        itself = ()
         linked = None
 
-    def init(name: str) -> str | None:
-        match mode:
-            case _ if name in apart:
-                return f"consensus={len(apart)}"
-            case "consensus" if name == misled:
-                return "consensus=2"
-            case "consensus":
-                return f"consensus={len(members)}" if name in members else "observer"
-            case "alone":
-                return "alone" if name == names[0] else "observer"
-            case "seed":
-                return f"seed={','.join(members)}"
-            case _:
-                return None
+    def dials(name: str, other: str) -> bool:
+        if other == name:
+            return name in itself
+        if (name in apart) != (other in apart):
+            return False
+        return not linked or other in linked[name]
 
+    if not plan.features:
+        housekeeping_ms = various.housekeeping_ms or housekeeping_ms
     return World(
         seed=seed,
         hosts=names,
         address_range=[address_range, various.second] if various.second and not plan.features else address_range,
-        init=init,
-        dial=lambda name: [
-            other
-            for other in names
-            if (name in apart) == (other in apart)
-            and (name in itself if other == name else not linked or other in linked[name])
-        ],
+        init=partial(_init, mode=mode, first=names[0], members=members, misled=misled, apart=apart),
+        dial=lambda name: [other for other in names if dials(name, other)],
         linked=linked,
         codec=codec,
         quarantine_ms=quarantine_ms,
-        housekeeping_ms=housekeeping_ms if plan.features else various.housekeeping_ms or housekeeping_ms,
+        housekeeping_ms=housekeeping_ms,
         excluded=excluded,
         older_ring_ms=rng.pick((0, 5_000)),
         copies=plan.copies,

@@ -189,8 +189,8 @@ def _verb(data: Mapping[str, Any]) -> Verb:
                 instead=tuple(Source(parse_cidr(text)) for text in _list(data.get("instead", []), "instead", str)),
             )
         case "allocate-all":
-            wanted = [_verb(one) for one in _list(data["requests"], "requests", dict)]
-            single = tuple(one for one in wanted if isinstance(one, Allocate | ClaimAddress))
+            wanted = [_verb(request) for request in _list(data["requests"], "requests", dict)]
+            single = tuple(verb for verb in wanted if isinstance(verb, Allocate | ClaimAddress))
             if not single or len(single) < len(wanted):
                 raise RequestError("requests are not allocations and claims")
             return AllocateAll(single, _number(data, "timeout_ms", TIME_MAX_MS))
