@@ -39,7 +39,7 @@ def _address(text: str, ranges: Sequence[Cidr]) -> int | None:
         address = ipaddress.ip_address(text.rstrip(":") if text.endswith(":") and not text.endswith("::") else text)
     except ValueError:
         return None
-    return number_of(address) if any(number_of(address) in one.range for one in ranges) else None
+    return number_of(address) if any(number_of(address) in cidr.range for cidr in ranges) else None
 
 
 def doubled(doubles: Sequence[Double]) -> list[Range]:

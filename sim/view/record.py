@@ -342,14 +342,14 @@ def _runs(ring: Ring) -> list[tuple[int, int, str]]:
     return runs
 
 
-def _shared(one: Possession, other: Possession) -> Intervals:
+def _shared(first: Possession, second: Possession) -> Intervals:
     """The ranges that two hosts of one cluster both possess."""
     shared = Intervals()
-    if not one[0] or one[0] != other[0]:
+    if not first[0] or first[0] != second[0]:
         return shared
     i = j = 0
-    while i < len(one[1]) and j < len(other[1]):
-        mine, theirs = one[1][i], other[1][j]
+    while i < len(first[1]) and j < len(second[1]):
+        mine, theirs = first[1][i], second[1][j]
         shared.add(max(mine.start, theirs.start), min(mine.end, theirs.end))
         if mine.end < theirs.end:
             i += 1

@@ -194,7 +194,12 @@ class Scene:
         words = f"{self._words.verb(request.verb)}{f' → {outcome}' if outcome else ''}"
         mood = "ok"
         if answered < 0:
-            mood = "lost" if request.lost else "left" if request.cancelled else "open"
+            if request.lost:
+                mood = "lost"
+            elif request.cancelled:
+                mood = "left"
+            else:
+                mood = "open"
         elif isinstance(request.answer, RingIpamError):
             mood = "error"
         return [since_begin(request.asked_ms), answered, self._place[request.host], words, mood, answer]
@@ -233,10 +238,10 @@ class Scene:
         views = self._latest(
             [view for view in recorder.views if view.host in self._place], VIEWS_MAX, "Views of the ring"
         )
-        held = [one for one in recorder.held if one.host in self._place and one.lease.at in extent]
+        held = [holding for holding in recorder.held if holding.host in self._place and holding.lease.at in extent]
         held = self._latest(held, LEASES_MAX, "Leases")
         boundaries = [edge for view in views for edge in (view.start, view.end)]
-        scale = Scale(extent, boundaries, [one.lease.at for one in held], self._focus)
+        scale = Scale(extent, boundaries, [holding.lease.at for holding in held], self._focus)
         rows = [
             [
                 view.span.since,
@@ -264,14 +269,14 @@ class Scene:
         ]
         leases = [
             [
-                one.span.since,
-                -1 if one.span.until is None else one.span.until,
-                self._place[one.host],
-                scale.middle(one.lease.at),
-                str(one.lease.address),
-                one.lease.id,
+                holding.span.since,
+                -1 if holding.span.until is None else holding.span.until,
+                self._place[holding.host],
+                scale.middle(holding.lease.at),
+                str(holding.lease.address),
+                holding.lease.id,
             ]
-            for one in held
+            for holding in held
         ]
         cuts = [[scale.y(cut), self._words.address(cut)] for cut in scale.cuts if cut < extent.end]
         return {"views": rows, "doubles": doubles, "leases": leases}, cuts
