@@ -43,12 +43,15 @@ def main(options: argparse.Namespace) -> int:
             )
         )  # fmt: skip
     results = []
-    for name in searches if options.world == "all" else [options.world]:
+    names = list(searches) if options.world == "all" else [options.world]
+    for name in names:
         results.append(searches[name](options.depth, options.states, _progress))
         _show(results[-1], as_json=options.json)
     if not options.json:
-        states, seconds = sum(result.states for result in results), sum(result.seconds for result in results)
-        print(f"{states} states in {seconds:.0f} s, {sum(1 for r in results if r.violation)} worlds broken")
+        states = sum(result.states for result in results)
+        seconds = sum(result.seconds for result in results)
+        broken = sum(1 for result in results if result.violation)
+        print(f"{states} states in {seconds:.0f} s, {broken} worlds broken")
     return 1 if any(result.violation for result in results) else 0
 
 
@@ -94,7 +97,12 @@ def _show(result: Result, *, as_json: bool) -> None:
         }
         print(json.dumps(found), flush=True)
         return
-    complete = "wholly" if result.exhausted else "broken" if result.violation else "to there"
+    if result.exhausted:
+        complete = "wholly"
+    elif result.violation:
+        complete = "broken"
+    else:
+        complete = "to there"
     print(
         COLUMNS.format(
             world.name, peers, *("any" if limit is None else limit for limit in limits), result.states,

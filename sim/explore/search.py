@@ -192,9 +192,9 @@ class Search:
         waiting: list[int] = []
         if world.restored:
             self._restore(locals_, dead)
-        for one, other in combinations(self._living(dead), 2):
-            if (one, other) not in (*world.late_links, *world.no_links):
-                self._link(locals_, waiting, one, other)
+        for place, other in combinations(self._living(dead), 2):
+            if (place, other) not in (*world.late_links, *world.no_links):
+                self._link(locals_, waiting, place, other)
         for place in self._living(dead):
             self._mourn(locals_, waiting, place, dead)
         self._settle(locals_, waiting, dead, 1_000)
@@ -209,9 +209,10 @@ class Search:
 
     def _restore(self, locals_: list[int], dead: tuple[int, ...]) -> None:
         """Let the hosts meet, answer what is asked `meanwhile`, and put some of them back to the time before."""
-        world, waiting = self._world, list[int]()
-        for one, other in combinations(self._living(dead), 2):
-            self._link(locals_, waiting, one, other)
+        world = self._world
+        waiting = list[int]()
+        for place, other in combinations(self._living(dead), 2):
+            self._link(locals_, waiting, place, other)
         self._settle(locals_, waiting, dead, 1_000)
         before = list(locals_)
         up = self._living((*dead, *world.off_meanwhile))
@@ -386,23 +387,23 @@ class Search:
             raise _Found(found.text, step) from None
         return step, (*locals_, self._flight(tuple(sorted(packets))), left)
 
-    def _linked(self, state: State, one: int, other: int, left: int) -> tuple[Step, State]:
+    def _linked(self, state: State, place: int, other: int, left: int) -> tuple[Step, State]:
         locals_ = list(state[:-2])
         packets = list(self._packets_of[state[-2]])
-        self._link(locals_, packets, one, other)
-        return Step(one, Relink(other)), (*locals_, self._flight(tuple(sorted(packets))), left)
+        self._link(locals_, packets, place, other)
+        return Step(place, Relink(other)), (*locals_, self._flight(tuple(sorted(packets))), left)
 
-    def _link(self, locals_: list[int], packets: list[int], one: int, other: int) -> None:
+    def _link(self, locals_: list[int], packets: list[int], place: int, other: int) -> None:
         """Link two hosts. Greetings that wait for no disk arrive with the link."""
         said: list[int] = []
-        self._happen(locals_, said, one, Relink(other))
-        self._happen(locals_, said, other, Relink(one))
+        self._happen(locals_, said, place, Relink(other))
+        self._happen(locals_, said, other, Relink(place))
         for number in said:
             deliver = self._deliver(number)
             self._happen(locals_, packets, deliver.packet.receiver, deliver)
 
-    def _stands(self, one: int, other: int, late: int) -> bool:
-        pair = min(one, other), max(one, other)
+    def _stands(self, place: int, other: int, late: int) -> bool:
+        pair = min(place, other), max(place, other)
         return pair not in (*self._world.no_links, *self._world.late_links[late:])
 
     def _touches(self, number: int, place: int) -> bool:
@@ -412,11 +413,11 @@ class Search:
     # ── what must hold ───────────────────────────────────────────────────────────────────────────
 
     def _judge(self, state: State, step: Step | None = None) -> None:
-        for one, other in combinations(self._places, 2):
-            pair = state[one], state[other]
+        for place, other in combinations(self._places, 2):
+            pair = state[place], state[other]
             verdict = self._verdicts.get(pair)
             if verdict is None:
-                verdict = self._verdicts[pair] = self._compared(one, other, *pair)
+                verdict = self._verdicts[pair] = self._compared(place, other, *pair)
             if verdict:
                 raise _Found(verdict, step)
         for newcomer in self._world.newcomers:
@@ -449,9 +450,9 @@ class Search:
 
     def _exchange(self, locals_: list[int], waiting: list[int], dead: tuple[int, ...]) -> None:
         """Replace all links, which also makes the hosts exchange news."""
-        for one, other in combinations(self._living(dead), 2):
-            if self._stands(one, other, len(self._world.late_links)):
-                self._link(locals_, waiting, one, other)
+        for place, other in combinations(self._living(dead), 2):
+            if self._stands(place, other, len(self._world.late_links)):
+                self._link(locals_, waiting, place, other)
                 self._calm(locals_, waiting)
 
     def _stranded(self, locals_: list[int], dead: tuple[int, ...]) -> str:
@@ -476,10 +477,11 @@ class Search:
                 return f"if nothing more happens, {world.names[place]} stays bound to a removal"
         return ""
 
-    def _compared(self, one: int, other: int, local: int, other_local: int) -> str:
+    def _compared(self, place: int, other: int, local: int, other_local: int) -> str:
         """Check that no two hosts possess or lease one address, in memory or after a restart."""
-        names = self._world.names[one], self._world.names[other]
-        mine, theirs = self.hosts.locals[local].facts, self.hosts.locals[other_local].facts
+        names = self._world.names[place], self._world.names[other]
+        mine = self.hosts.locals[local].facts
+        theirs = self.hosts.locals[other_local].facts
         if mine.disk.cluster and theirs.disk.cluster and mine.disk.cluster != theirs.disk.cluster:
             clusters = f"{mine.disk.cluster} and {theirs.disk.cluster}"
             return f"{names[0]} and {names[1]} formed two rings: {clusters}"

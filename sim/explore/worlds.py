@@ -558,13 +558,14 @@ BY_NAME = {world.name: world for world in WORLDS}
 def settings(world: World, place: int) -> Settings:
     """The settings of a peer. No timer is due on a path except those that the world names."""
     late = any(place in link for link in world.late_links)
-    observer = late and world.parts[place].ringless
+    is_observer = late and world.parts[place].ringless
+    init = world.parts[place].init or f"consensus={len(world.parts)}"
     return Settings(
         peer=world.peers[place],
         ranges=(world.address_range,),
         subnet=None,
         address=f"{world.names[place]}:6783",
-        init=parse_init("observer" if observer else world.parts[place].init or f"consensus={len(world.parts)}", ()),
+        init=parse_init("observer" if is_observer else init, ()),
         strict_rest_ms=0,
         prefetch=False,
         probe_ms=1_000 if world.restored else NEVER_MS,
