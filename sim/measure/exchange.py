@@ -44,16 +44,17 @@ def with_news(ring: Ring, rng: Rng) -> Ring:
     return newer
 
 
-def exchange(one: Ring, other: Ring, salt: bytes) -> list[int]:
+def exchange(ring: Ring, other: Ring, salt: bytes) -> list[int]:
     """The payload sizes of all messages until two rings agree. Updates both."""
     ring_id = ring_id_of(CLUSTER)
-    waiting: list[tuple[Ring, Ring, Body]] = [(other, one, first_message(RingParts(one), Roster(), Roster(), salt, 1))]
+    first = first_message(RingParts(ring), Roster(), Roster(), salt, 1)
+    waiting: list[tuple[Ring, Ring, Body]] = [(other, ring, first)]
     sizes = []
     while waiting:
         here, there, body = waiting.pop(0)
         sizes.append(len(encode(Envelope(ring_id, body))))
         waiting += [(there, here, answer) for answer in _answers(here, body)]
-    assert one == other, "they agree"
+    assert ring == other, "they agree"
     return sizes
 
 
@@ -65,7 +66,8 @@ def _answers(ring: Ring, body: Body) -> list[Body]:
             return [] if same else [Compare(salt, tuple(part_fingerprints(parts, *ring.address_range, salt)))]
         case Compare(salt, theirs):
             finer, differing = find_differences(RingParts(ring), theirs, salt)
-            return [*([Compare(salt, tuple(finer))] if finer else []), *segments_in(ring, differing)]
+            answers: list[Body] = [Compare(salt, tuple(finer))] if finer else []
+            return [*answers, *segments_in(ring, differing)]
         case Ranges(segments, answer):
             ring.join(segments)
             return list(newer_segments(ring, body)) if answer else []

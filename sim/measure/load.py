@@ -83,7 +83,7 @@ class Load(Checker):
         """Exclude a host from the load."""
         self.hosts.remove(host)
         self._order.remove(host)
-        self.running = [each for each in self.running if each[0] != host]
+        self.running = [(name, holder) for name, holder in self.running if name != host]
 
     def count_anew(self) -> Tally:
         """Return the tally so far and begin a new one."""

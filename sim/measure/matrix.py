@@ -76,7 +76,10 @@ def pairwise_rows(factors: Mapping[str, Sequence[str]] = FACTORS) -> list[Row]:
     4
     """
     missing = {
-        ((one, x), (two, y)): None for one, two in combinations(factors, 2) for x in factors[one] for y in factors[two]
+        ((factor, level), (other, other_level)): None
+        for factor, other in combinations(factors, 2)
+        for level in factors[factor]
+        for other_level in factors[other]
     }
     rows: list[Row] = []
     while missing:

@@ -27,7 +27,7 @@ def draw(found: Sequence[Prediction], folder: Path) -> list[Path]:
     matplotlib.rcParams.update({"svg.hashsalt": "ringipam", "svg.fonttype": "none", "font.size": 9, "axes.grid": True})
     matplotlib.rcParams.update({"grid.color": "0.85", "axes.axisbelow": True, "font.family": "sans-serif"})
     folder.mkdir(parents=True, exist_ok=True)
-    hosts = [each.hosts for each in found]
+    hosts = [prediction.hosts for prediction in found]
     return [
         _plot(folder / "report-answers.svg", hosts, "ms to an answer", _answers(found)),
         _plot(folder / "report-bytes.svg", hosts, "bytes a second that a host sends", _bytes(found)),
@@ -39,43 +39,41 @@ def draw(found: Sequence[Prediction], folder: Path) -> list[Path]:
 
 def _answers(found: Sequence[Prediction]) -> list[Curve]:
     return [
-        ("p50 of all", [each.answer_ms.get("p50") for each in found]),
-        ("p99 of all", [each.answer_ms.get("p99") for each in found]),
-        ("p50 of those that waited for the network", [each.waited_ms.get("p50") for each in found]),
-        ("p99 of those that waited for the network", [each.waited_ms.get("p99") for each in found]),
+        ("p50 of all", [prediction.answer_ms.get("p50") for prediction in found]),
+        ("p99 of all", [prediction.answer_ms.get("p99") for prediction in found]),
+        ("p50 of those that waited for the network", [prediction.waited_ms.get("p50") for prediction in found]),
+        ("p99 of those that waited for the network", [prediction.waited_ms.get("p99") for prediction in found]),
     ]
 
 
 def _bytes(found: Sequence[Prediction]) -> list[Curve]:
     return [
-        ("during work", [each.work_bytes_s for each in found]),
-        ("at rest", [each.rest_bytes_s for each in found]),
+        ("during work", [prediction.work_bytes_s for prediction in found]),
+        ("at rest", [prediction.rest_bytes_s for prediction in found]),
     ]
 
 
 def _change(found: Sequence[Prediction]) -> list[Curve]:
     return [
-        ("all hosts together", [each.bytes_a_change or None for each in found]),
-        ("a host", [each.bytes_a_change_and_host or None for each in found]),
+        ("all hosts together", [prediction.bytes_a_change or None for prediction in found]),
+        ("a host", [prediction.bytes_a_change_and_host or None for prediction in found]),
     ]
 
 
 def _convergence(found: Sequence[Prediction]) -> list[Curve]:
+    changes_ms = [prediction.change_ms for prediction in found]
     return [
-        (
-            "one change, median",
-            [each.change_ms[len(each.change_ms) // 2] if each.change_ms else None for each in found],
-        ),
-        ("one change, slowest", [each.change_ms[-1] if each.change_ms else None for each in found]),
-        ("after a split of 20 s has healed", [each.heal_ms for each in found]),
+        ("one change, median", [times[len(times) // 2] if times else None for times in changes_ms]),
+        ("one change, slowest", [times[-1] if times else None for times in changes_ms]),
+        ("after a split of 20 s has healed", [prediction.heal_ms for prediction in found]),
     ]
 
 
 def _ring(found: Sequence[Prediction]) -> list[Curve]:
     return [
-        ("most during work", [each.tokens_most for each in found]),
-        ("after it", [each.tokens_after for each in found]),
-        ("one for each host", [each.hosts for each in found]),
+        ("most during work", [prediction.tokens_most for prediction in found]),
+        ("after it", [prediction.tokens_after for prediction in found]),
+        ("one for each host", [prediction.hosts for prediction in found]),
     ]
 
 

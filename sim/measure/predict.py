@@ -7,6 +7,7 @@ range has 32 addresses for each host, but at least 8,192.
 
 from __future__ import annotations
 
+import math
 import resource
 import sys
 import time
@@ -191,8 +192,11 @@ class _Prediction:
 
     def _note_answers(self) -> None:
         found, tally = self.found, self.load.count_anew()
-        found.starts, found.refused, found.lost = tally.starts, tally.refused, tally.lost
-        found.answer_ms, found.waited_ms = percentiles(tally.answers_ms), percentiles(tally.waited_ms)
+        found.starts = tally.starts
+        found.refused = tally.refused
+        found.lost = tally.lost
+        found.answer_ms = percentiles(tally.answers_ms)
+        found.waited_ms = percentiles(tally.waited_ms)
         found.waited_share = len(tally.waited_ms) / max(1, len(tally.answers_ms))
 
     def _note_traffic(self, counts: Counts) -> None:
@@ -273,5 +277,5 @@ def percentiles(values: Sequence[int]) -> dict[str, int]:
     if not values:
         return {}
     ordered = sorted(values)
-    at = {f"p{share}": ordered[-(-share * len(ordered) // 100) - 1] for share in (50, 95, 99)}
+    at = {f"p{share}": ordered[math.ceil(share * len(ordered) / 100) - 1] for share in (50, 95, 99)}
     return {**at, "most": ordered[-1]}
