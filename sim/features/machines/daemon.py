@@ -69,7 +69,8 @@ class Servers(Checker):
         """A machine has an address, so it must get that from every server."""
         ready = [name for name, begun_ms in self._begun_ms.items() if begun_ms + KNOWN_MS < self.world.loop.now]
         for name in ready:
-            mac, wanted = self.offers[name].get(answer.lease.at), answer.lease.labels.get(MAC_LABEL)
+            mac = self.offers[name].get(answer.lease.at)
+            wanted = answer.lease.labels.get(MAC_LABEL)
             if mac != wanted and name not in answer.unreached:
                 self.fail(f"{name} offers {answer.lease.address} to {mac}, and not to {answer.lease.id}")
 

@@ -46,13 +46,13 @@ class RunningHardwareKeepsItsAddress(Checker):
     def asked(self, request: Request) -> None:
         if isinstance(request.verb, PutMachine | RemoveMachine | Release):
             self._changes.append(request)
-            self._running = {mac: its for mac, its in self._running.items() if not _stops(request, mac)}
+            self._running = {mac: addresses for mac, addresses in self._running.items() if not _stops(request, mac)}
 
     def answered(self, request: Request) -> None:
         verb, answer = request.verb, request.answer
         if isinstance(verb, PutMachine) and answer is None:
             self._added[request.host, verb.mac] = request
-            if all(one.answered_ms is not None and one.answer is None for one in self._against(verb.mac)):
+            if all(change.answered_ms is not None and change.answer is None for change in self._against(verb.mac)):
                 self._switch_on(request, verb.mac)
         elif isinstance(verb, AddressMachine) and isinstance(answer, Leased):
             added = self._added.get((request.host, answer.lease.mac))
@@ -60,14 +60,16 @@ class RunningHardwareKeepsItsAddress(Checker):
                 self._switch_on(added, answer.lease.mac)
 
     def _against(self, mac: str) -> list[Request]:
-        return [one for one in self._changes if _stops(one, mac)]
+        return [change for change in self._changes if _stops(change, mac)]
 
     def _switch_on(self, added: Request, mac: str) -> None:
         """Not if somebody has asked for other hardware meanwhile."""
-        if any(one.open or (one.answered_ms or one.asked_ms) >= added.asked_ms for one in self._against(mac)):
+        changes = self._against(mac)
+        if any(change.open or (change.answered_ms or change.asked_ms) >= added.asked_ms for change in changes):
             return
         if near := [offers for name, offers in self._offers.items() if self._ring(name) == self._ring(added.host)]:
-            self._running.setdefault(mac, set()).update(at for one in near for at, to in one.items() if to == mac)
+            addresses = (address for offers in near for address, offered_to in offers.items() if offered_to == mac)
+            self._running.setdefault(mac, set()).update(addresses)
 
     def _ring(self, host: str) -> str:
         return self.world.hosts[host].disk.durable.meta.get("cluster", "")

@@ -82,11 +82,14 @@ class DhcpServers(Servers):
 
     def is_restarted(self, name: str) -> bool:
         """Somebody restarts a server, as one of its machines has the address of a container."""
+        if name in self._restarted:
+            return False
         world, now = self.world, self.world.loop.now
-        for address in () if name in self._restarted else self.offers[name]:
+        for address in self.offers[name]:
             for use in self._known_beside(name, address):
                 since_ms = max(self._known_ms.setdefault((name, use.holder, address), now), world.calm_since)
-                here, there = (world.hosts[one].disk.durable.documents for one in (name, use.host))
+                here = world.hosts[name].disk.durable.documents
+                there = world.hosts[use.host].disk.durable.documents
                 if now >= since_ms + TOLD_MS and here == there:
                     self._restarted[name] = use
                     return True

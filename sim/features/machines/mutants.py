@@ -60,7 +60,7 @@ MUTANTS = (
         "S30",
         "A host that has missed a change of hardware gives the address back to the old one.",
         ("RunningHardwareKeepsItsAddress",),
-        tuple(edit for one in _HARDWARE for edit in one.edits),
+        tuple(edit for mutant in _HARDWARE for edit in mutant.edits),
         shown=Shown(287, seconds=80),
         features=True,
     ),

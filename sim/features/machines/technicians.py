@@ -58,9 +58,9 @@ class Technicians(Checker):
     def _replace(self, host: str, number: int) -> None:
         old = self._macs[number]
         self._added.discard(old)
-        self._hurried = {one for one in self._hurried if one[1] != old}
+        self._hurried = {(name, mac) for name, mac in self._hurried if mac != old}
         spares = (mac_of(number, hardware) for hardware in range(SPARE_COMPUTERS))
-        mac = self._macs[number] = self._rng.pick([one for one in spares if one != old])
+        mac = self._macs[number] = self._rng.pick([spare for spare in spares if spare != old])
         if self._rng.chance(400) and (other := self._rng.pick(self._hosts())) != host:
             crash_for(self.world, other, self._rng.below(AWAY_MS))
         if self._rng.chance(80):
@@ -88,7 +88,7 @@ class Technicians(Checker):
 
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         """The worst moment: a host has heard of new hardware from the lease or from the machine, and not from both."""
-        if any(isinstance(one, PutRegistration | PutDocument) for one in changes):
+        if any(isinstance(change, PutRegistration | PutDocument) for change in changes):
             for mac in sorted(self._added):
                 if (host.name, mac) not in self._hurried and sum(_lags(host, mac)) == 1:
                     self._hurried.add((host.name, mac))
@@ -103,6 +103,7 @@ class Technicians(Checker):
 def _lags(host: Host, mac: str) -> tuple[bool, bool]:
     """Whether a host has stored other hardware in the leases of a machine, and whether in its document."""
     name, stored = machine_with(mac), host.disk.durable
-    leases = (one.lease for one in stored.register.values() if one.held and one.lease.id == machine_id(name))
+    held = (registration.lease for registration in stored.register.values() if registration.held)
+    leases = (lease for lease in held if lease.id == machine_id(name))
     versions = stored.documents.get(f"{MACHINES}{name}", ())
     return any(lease.mac != mac for lease in leases), any(mac not in version.content for version in versions)

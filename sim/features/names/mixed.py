@@ -80,7 +80,7 @@ class NoNameIsHeldTwice(Checker):
         self._told[new["name"]] = new
 
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
-        documents = [one for one in changes if type(one) is PutDocument and one.name.startswith(KIND)]
+        documents = [change for change in changes if type(change) is PutDocument and change.name.startswith(KIND)]
         for document in documents:
             if not document.versions[0].content and document.versions[0].writer == host.settings.peer:
                 for told in self._told.values():
@@ -90,12 +90,15 @@ class NoNameIsHeldTwice(Checker):
             self._check_sets()
 
     def _check_sets(self) -> None:
-        stored = (one for host in self.world.members() for one in host.disk.durable.documents.items())
+        stored = (document for host in self.world.members() for document in host.disk.durable.documents.items())
         contents = {(name, versions[0].content) for name, versions in stored if name.startswith(KIND)}
         sets = [(name, json.decode(content)) for name, content in sorted(contents) if content]
-        used = {(name, one["pattern"], one["cidr"]) for name, one in sets if one["was_active"]}
+        used = {(name, name_set["pattern"], name_set["cidr"]) for name, name_set in sets if name_set["was_active"]}
         for name in NAMES:
-            if len(having := sorted(one for one in used if re.fullmatch(one[1], name))) > 1:
+            having = sorted(
+                (set_name, pattern, cidr) for set_name, pattern, cidr in used if re.fullmatch(pattern, name)
+            )
+            if len(having) > 1:
                 self.fail(f"{name} belongs to two sets: {having}")
 
 
@@ -107,7 +110,9 @@ class _People:
     """Operators who add and remove sets, and users who hold a name for some seconds."""
 
     def __init__(self, world: World, checker: NoNameIsHeldTwice, begin_ms: int, until_ms: int) -> None:
-        self._world, self._checker, self._until_ms = world, checker, until_ms
+        self._world = world
+        self._checker = checker
+        self._until_ms = until_ms
         self._rng = world.stream(f"users of {STREAM}")
         self._count = 0
         world.loop.at(begin_ms, self._operate)
@@ -145,7 +150,8 @@ class _People:
         rng = self._rng
         if self._world.loop.now < self._until_ms:
             self._count += 1
-            host, holder = self._host(), f"{rng.pick(('user:', f'{BRIDGE}-'))}named-{self._count}"
+            host = self._host()
+            holder = f"{rng.pick(('user:', f'{BRIDGE}-'))}named-{self._count}"
             verb: Verb = LeaseName(set_=self._known_set(host), holder=holder, labels={}, timeout_ms=TIMEOUT_MS)
             if rng.chance(400):
                 verb = ClaimName(rng.pick("nnm") + rng.pick("1234"), holder, {}, TIMEOUT_MS)
@@ -169,8 +175,10 @@ class _People:
 
 
 def _start(world: World, seed: int, begin_ms: int, until_ms: int) -> None:
-    if checker := next((one for one in world.checkers if isinstance(one, NoNameIsHeldTwice)), None):
-        _People(world, checker, begin_ms, until_ms)
+    for checker in world.checkers:
+        if isinstance(checker, NoNameIsHeldTwice):
+            _People(world, checker, begin_ms, until_ms)
+            return
 
 
 def _watch(world: World, uses: EachAddressHasOneUser) -> None:
@@ -185,7 +193,9 @@ def _with_pools(rng: Rng, world: World, plan: Plan) -> Plan:
     whole = world.address_range
     eighths = [f"{address_text(whole.start + n * whole.size // 8)}/{whole.prefix_len + 3}" for n in range(7)]
     free = [cidr for cidr in eighths[2:] if all(pool.cidr != cidr for pool in plan.pool.values())]
-    pools = {name: replace(one, cidr=free.pop()) if one.cidr in eighths[:2] else one for name, one in plan.pool.items()}
+    pools = {
+        name: replace(pool, cidr=free.pop()) if pool.cidr in eighths[:2] else pool for name, pool in plan.pool.items()
+    }
     return replace(plan, pool=pools | {name: Pool(cidr) for name, cidr in zip(POOLS, eighths, strict=False)})
 
 

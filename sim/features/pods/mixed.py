@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def _with_table(rng: Rng, world: World, plan: Plan) -> Plan:
-    pods = next((one for one in world.checkers if isinstance(one, MovingPods)), None)
+    pods = next((checker for checker in world.checkers if isinstance(checker, MovingPods)), None)
     return plan if pods is None else replace(plan, tables=pods.tables)
 
 

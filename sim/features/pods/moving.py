@@ -27,9 +27,12 @@ if TYPE_CHECKING:
 
 NAMES = ("pg-0", "pg-1", "pg-2")
 TIMEOUT_MS, LOOK_MS = 3_000, 100
-FORCED, FORGOTTEN, PAUSED = 200, 100, 50
-"""The shares, in per mille, of pods whose successor starts while they run, of failed starts after which an operator
-runs `kept forget`, and of pods that stay away for long."""
+FORCED = 200
+"""The share, in per mille, of pods whose successor starts while they run."""
+FORGOTTEN = 100
+"""The share of failed starts after which an operator runs `kept forget`."""
+PAUSED = 50
+"""The share of pods that stay away for long."""
 PAUSE_MS = 30_000
 MOVED = "a pod got its address on another host"
 REFUSED = "a pod was refused its address, as its predecessor runs"
@@ -53,12 +56,16 @@ class MovingPods(Checker):
             world.loop.after(begin_ms + self._rng.below(2_000), self._start, name)
 
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
-        for lease in (one.lease for one in changes if isinstance(one, PutLease) and one.lease.lease not in self._known):
+        for change in changes:
+            if not isinstance(change, PutLease) or change.lease.lease in self._known:
+                continue
+            lease = change.lease
             self._known.add(lease.lease)
             document = host.peer.shared.contents.get(document_name(lease.at)) if host.peer is not None else None
             if not document or json.decode(document).get("is_forgotten") or lease.lease in restored(changes):
                 continue
-            if (asked := self.world.wanted(host.name, lease.id)) and all(isinstance(one, Allocate) for one in asked):
+            asked = self.world.wanted(host.name, lease.id)
+            if asked and all(isinstance(verb, Allocate) for verb in asked):
                 self.fail(f"{host.name} allocated {lease.address} to {lease.id}, although it is kept: {document}")
 
     def _ask(self, host: str, verb: Verb, then: Callable[[Answer], None]) -> None:
@@ -77,7 +84,8 @@ class MovingPods(Checker):
         if self.world.loop.now >= self._until_ms:
             return
         self._count += 1
-        host, container = self._rng.pick(sorted(self.world.hosts)), f"{KEPT_POD}-{self._count}"
+        host = self._rng.pick(sorted(self.world.hosts))
+        container = f"{KEPT_POD}-{self._count}"
         labels = {VIA: "cni", NETWORK: "pods", INTERFACE: "eth0", SET: "0", NAMESPACE: "db", POD: name}
         verb = AllocateAll((Allocate(container, None, TIMEOUT_MS, labels=labels, same=SAME),), TIMEOUT_MS)
         added = partial(self._added, name, host, container)

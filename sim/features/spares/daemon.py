@@ -75,7 +75,9 @@ class Interfaces(Checker):
         return any(lease.at == address and lease.labels.get(STATE) == STANDBY for lease in leases)
 
     def _keep(self, name: str) -> None:
-        world, host, now = self.world, self.world.hosts[name], self.world.loop.now
+        world = self.world
+        host = self.world.hosts[name]
+        now = self.world.loop.now
         world.loop.after(KEEP_MS, self._keep, name)
         if not host.up or self._waiting.get(name) == host.life:
             return

@@ -92,9 +92,10 @@ class Kernels(Checker):
         if isinstance(request.verb, KeepGroups):
             answer: Any = request.answer
             stored = self.world.hosts[request.host].disk.durable.documents
-            for group, *_ in answer.up if isinstance(answer, GroupsToKeep) else ():
-                if f"{GROUP_PREFIX}{group}" not in stored:
-                    self.fail(f"{request.host} may have the group {group} up before it has stored it")
+            if isinstance(answer, GroupsToKeep):
+                for group, *_ in answer.up:
+                    if f"{GROUP_PREFIX}{group}" not in stored:
+                        self.fail(f"{request.host} may have the group {group} up before it has stored it")
             self.world.loop.after(self._rng.below(5), self._apply, request, self.world.hosts[request.host].life)
 
     def _apply(self, request: Request, life: int) -> None:
@@ -249,9 +250,9 @@ def _mend(world: World, kernels: Kernels) -> None:
     # Hosts that leave or are removed no longer count as voters once all that they said has ended.
     while kernels.changes:
         world.run_until(lambda: not any(request.open for request in kernels.changes), 2 * TIMEOUT_MS)
-        failed = [one for one in kernels.changes if one.lost or isinstance(one.answer, RingIpamError)]
-        kernels.changes = [world.ask(one.host, one.verb) for one in failed if isinstance(one.verb, Leave)]
-        dead = tuple(peer for one in failed if isinstance(one.verb, RemovePeers) for peer in one.verb.peers)
+        failed = [change for change in kernels.changes if change.lost or isinstance(change.answer, RingIpamError)]
+        kernels.changes = [world.ask(change.host, change.verb) for change in failed if isinstance(change.verb, Leave)]
+        dead = tuple(peer for change in failed if isinstance(change.verb, RemovePeers) for peer in change.verb.peers)
         if dead:  # one command for all, as a removal waits for every host that it does not name
             kernels.changes.append(world.ask(world.members()[0].name, RemovePeers(dead, TIMEOUT_MS, off=True)))
         world.run_for(2 * SUPPORT_MS)
@@ -293,7 +294,8 @@ def main(options: argparse.Namespace) -> int:
                 found.append(outcome)
             if (done := len(found) + len(failed)) % 100 == 0:
                 print(f"{done} of {len(options.seeds)} seeds, {len(failed)} failed", file=sys.stderr, flush=True)
-    moves, longest_ms = sum(one.moves for one in found), max((one.longest_ms for one in found), default=0)
+    moves = sum(outcome.moves for outcome in found)
+    longest_ms = max((outcome.longest_ms for outcome in found), default=0)
     if options.json:
         print(
             json.dumps({"seeds": len(found) + len(failed), "failed": failed, "moves": moves, "longest_ms": longest_ms})

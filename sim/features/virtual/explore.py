@@ -52,7 +52,9 @@ class Search:
     def _begin(self, place: int, known: int) -> int:
         """A host that knows a set of voters, and has been running for long."""
         host = Host(self._names[place], self._sets, known)
-        asked = (Host.ask, Host.forget_beats if self._last > 1 else Host.give_up) if place < 3 else ()
+        asked = []
+        if place not in self._voters:
+            asked = [Host.ask, Host.forget_beats if self._last > 1 else Host.give_up]
         for event in (*asked, *[Host.wait] * 3):
             host.apply(event)
         return self._number(host, host.apply(Host.wait))
@@ -60,14 +62,15 @@ class Search:
     def _list_events(self, newest: int) -> Iterator[tuple[str, Sequence[int], Event]]:
         """What can happen without a beat or a release, and where."""
         yield f"{TICK_MS} ms pass", range(1, len(self._names)), (Host.wait, ())
-        for place in (1, 2) if self._last == 1 else ():
-            for text, event in (
-                ("sends beats", Host.ask),
-                ("gives up", Host.give_up),
-                ("takes it down", Host.take_down),
-            ):
-                yield f"{self._names[place]} {text}", (place,), (event, ())
-            yield f"{self._names[place]} restarts", (place,), (Host.restart, ())
+        if self._last == 1:
+            for place in (1, 2):
+                for text, event in (
+                    ("sends beats", Host.ask),
+                    ("gives up", Host.give_up),
+                    ("takes it down", Host.take_down),
+                ):
+                    yield f"{self._names[place]} {text}", (place,), (event, ())
+                yield f"{self._names[place]} restarts", (place,), (Host.restart, ())
         for place in self._voters:
             name = self._names[place]
             yield f"{name} restarts", (place,), (Host.restart, ())
@@ -86,14 +89,18 @@ class Search:
             after = self._happen(state, places, event)
             if after != state:
                 yield text, after if newest == self._last else self._count(after)
-        for one in (1, 2) if newest == self._last else (1,):
+        candidates = (1, 2) if newest == self._last else (1,)
+        for candidate in candidates:
             for place in self._voters:
-                key = one, state[one], place, state[place]
+                key = candidate, state[candidate], place, state[place]
                 if key not in self._meetings:
                     self._meetings[key] = {after: text for text, after in self._meet(*key) if after != key[1::2]}
                 for (local, voter), text in self._meetings[key].items():
                     rest = (*state[3:place], voter, *state[place + 1 :])
-                    yield text, (newest, local, state[2], *rest) if one == 1 else (newest, state[1], local, *rest)
+                    if candidate == 1:
+                        yield text, (newest, local, state[2], *rest)
+                    else:
+                        yield text, (newest, state[1], local, *rest)
 
     def harm(self, state: State) -> str:
         """What is wrong in a state."""
@@ -116,15 +123,22 @@ class Search:
             return state
         return self._happen((newest + 1, *state[1:]), self._voters, (Host.count_votes, (newest + 1,)))
 
-    def _meet(self, one: int, local: int, place: int, voter: int) -> Iterator[tuple[str, tuple[int, int]]]:
+    def _meet(self, candidate: int, local: int, place: int, voter: int) -> Iterator[tuple[str, tuple[int, int]]]:
         """What the messages of a candidate can do to both."""
-        name, to, at_once = self._names[one], self._names[place], self._last > 1
+        name = self._names[candidate]
+        to = self._names[place]
+        at_once = self._last > 1
         if at_once:
-            if place not in self._places[0 if one == 1 else -1]:
+            if place not in self._places[0 if candidate == 1 else -1]:
                 return
             local = self._after(local, (Host.ask, ())).local
         for message in self.hosts[local].messages()[: 1 if at_once else None]:
-            kind = "release" if isinstance(message, GiveUp) else "beat" if message.number == NEW else "released beat"
+            if isinstance(message, GiveUp):
+                kind = "release"
+            elif message.number == NEW:
+                kind = "beat"
+            else:
+                kind = "released beat"
             reached = self._after(voter, (Host.receive, (name, message)))
             if not at_once:
                 yield f"{name} → {to}: {kind}", (local, reached.local)
@@ -181,14 +195,17 @@ def explore(
     begin = told = time.perf_counter()
     search = Search(world)
     before: dict[State, Step] = {search.root: ("", ())}
-    frontier, reached, transitions = [search.root], 0, 0
+    frontier = [search.root]
+    reached = 0
+    transitions = 0
 
     def result(violation: str | None = None, state: State = ()) -> Result:
         trace: list[str] = []
         while state and state != search.root:
             text, state = before[state]
             trace.append(text)
-        seconds, exhausted = time.perf_counter() - begin, violation is None and not frontier
+        seconds = time.perf_counter() - begin
+        exhausted = violation is None and not frontier
         counts = len(before), transitions, len(search.hosts), reached
         trace.reverse()
         return Result(world, *counts, exhausted, seconds, violation, tuple(trace), "".join(map(_turn, trace)))

@@ -44,7 +44,9 @@ OLD, NEW = 1, 2
 
 class Host:
     def __init__(self, peer: str, sets: tuple[VoterSet, ...], known: int) -> None:
-        self.peer, self.sets, self.now = peer, sets, START_MS
+        self.peer = peer
+        self.sets = sets
+        self.now = START_MS
         document = DocumentVersion("group/web", 1, "", json.encode(GROUP).decode())
         self.stored = Stored(documents={document.name: (document,)})
         self.counting = 1
@@ -122,7 +124,7 @@ class Host:
     def learn(self, number: int) -> None:
         """Learn of a set of voters by gossip."""
         members = self.sets[number - 1].members
-        seen = tuple(Seen(one.members[0], one.number) for one in self.sets[: number - 1])
+        seen = tuple(Seen(voters.members[0], voters.number) for voters in self.sets[: number - 1])
         self.state.shared.learn([DocumentVersion(VOTERS, number, members[0], json.encode(members).decode(), seen)], "")
 
     def count_votes(self, number: int) -> None:
@@ -131,8 +133,9 @@ class Host:
 
     def age_beats(self, peer: str) -> None:
         """That peer has sent a release, which covers all its beats."""
-        for one in self.supporter._supported.values():
-            one.beat = OLD if one.peer == peer else one.beat
+        for support in self.supporter._supported.values():
+            if support.peer == peer:
+                support.beat = OLD
 
     def forget_beats(self) -> None:
         """No answer to a beat comes later."""
@@ -144,7 +147,7 @@ class Host:
         """Return a copy. It shares what no event changes, or what makes no difference here, such as rumours."""
         shared = self.state.shared
         fixed = (*vars(self.state).values(), shared.plan, self.stored, self.sets, self.groups._beating)
-        return deepcopy(self, {id(one): one for one in fixed if one is not shared})
+        return deepcopy(self, {id(part): part for part in fixed if part is not shared})
 
     def apply(self, event: Callable[..., None], *arguments: object) -> bytes:
         """Let an event happen, and return a digest of the state after it."""
@@ -197,27 +200,38 @@ class Host:
 
     def _tidy(self) -> None:
         """Forget what makes no difference any more, so that equivalent states are equal."""
-        voters, supporter, groups = self.voters, self.supporter, self.groups
-        now, past, covered = self.now, self.now - SUPPORT_MS, self.release.beat
+        voters = self.voters
+        supporter = self.supporter
+        groups = self.groups
+        now = self.now
+        past = self.now - SUPPORT_MS
+        covered = self.release.beat
 
         def number(beat: int) -> int:
             return min(NEW, max(0, beat - covered + OLD))
 
-        self.beat, self.release = replace(self.beat, number=number(self.beat.number)), replace(self.release, beat=OLD)
+        self.beat = replace(self.beat, number=number(self.beat.number))
+        self.release = replace(self.release, beat=OLD)
         ignored = groups._ignored.get(ADDRESS, 0)
-        sent = {beat: one for beat, one in groups._sent.items() if one[0] > past and beat > ignored}
-        groups._sent = {number(beat): one for beat, one in sent.items()}
+        groups._sent = {
+            number(beat): (sent_ms, addresses)
+            for beat, (sent_ms, addresses) in groups._sent.items()
+            if sent_ms > past and beat > ignored
+        }
         groups._beat = min(number(groups._beat), self.beat.number)
         groups._ignored = {ADDRESS: number(ignored) if OLD in groups._sent or groups._beat < OLD else OLD}
         for address, sets in groups._answers.items():
-            kept = {voters: sorted(one for one in found.items() if one[1] > past) for voters, found in sets.items()}
+            kept = {
+                voters: sorted((voter, sent_ms) for voter, sent_ms in found.items() if sent_ms > past)
+                for voters, found in sets.items()
+            }
             groups._answers[address] = {voters: dict(found) for voters, found in kept.items() if found}
         for bid in groups._bids.values():
             bid.refusing.clear()
         groups._begun_ms = groups._kept_ms = groups._why_ms = 0
-        supporter._supported = {at: one for at, one in supporter._supported.items() if one.until_ms > now}
+        supporter._supported = {at: support for at, support in supporter._supported.items() if support.until_ms > now}
         _ = voters.current  # notes when this host has learned of the present set
-        if voters.silent_until_ms <= now or not any(self.peer in one.members for one in self.sets):
+        if voters.silent_until_ms <= now or not any(self.peer in voter_set.members for voter_set in self.sets):
             voters.silent_until_ms = self.started_ms = 0
         if voters._vote[0] < self.counting:
             voters._vote = NO_VOTE
