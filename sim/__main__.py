@@ -57,13 +57,13 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
     play_command.add_parser(commands)
-    one = commands.add_parser("run", help="one seed; the last line is its digest")
-    one.add_argument("--seed", type=int, required=True)
-    one.set_defaults(do=_run)
+    single = commands.add_parser("run", help="one seed; the last line is its digest")
+    single.add_argument("--seed", type=int, required=True)
+    single.set_defaults(do=_run)
     again = commands.add_parser("replay", help="run a saved run again")
     again.add_argument("file", type=Path)
     again.set_defaults(do=_replay)
-    for command in (one, again):
+    for command in (single, again):
         command.add_argument(
             "--trace", type=_writable, metavar="FILE", help="write every event and effect as JSON lines"
         )
@@ -90,7 +90,7 @@ def _parser() -> argparse.ArgumentParser:
     short.add_argument("--jobs", type=_count, default=os.cpu_count() or 1)
     short.add_argument("--json", action="store_true", help="print the outcome as one JSON object")
     short.set_defaults(do=_shrink)
-    for command in (one, many, short):
+    for command in (single, many, short):
         command.add_argument("--nodes", type=_count, default=5)
         command.add_argument("--seconds", type=_seconds, default=80, help="simulated: half with faults, half to heal")
         command.add_argument("--copies", type=int, default=2, help="other hosts with a replica of each host's leases")
@@ -183,7 +183,7 @@ def _plan(options: argparse.Namespace, seed: int) -> Plan:
         require_checkout("--mixed")
     if options.mixed and of_features:
         raise RequestError(f"--mixed cannot be combined with {of_features}, whose daemons run only today's code")
-    damage = profiles.event_for(seed) if options.damage == BY_SEED else options.damage or ""
+    damage = profiles.event_for(seed) if options.damage == BY_SEED else (options.damage or "")
     plan = replace(plan, features=bool(of_features), strict=options.strict, damage=damage)
     profiles.check(plan)
     released = archive_for(seed) if options.mixed == BY_SEED else ARCHIVES.get(options.mixed, "")
@@ -283,8 +283,8 @@ def _print_damage(plans: Sequence[Plan], summary: Summary) -> None:
 
 def _print_excuses(excused: Mapping[str, int]) -> None:
     print(f"{sum(excused.values())} times an address had two users, and that was excused")
-    for why, count in sorted(excused.items(), key=lambda one: (-one[1], one[0])):
-        print(f"{count:7}  {why}")
+    for why in sorted(excused, key=lambda excuse: (-excused[excuse], excuse)):
+        print(f"{excused[why]:7}  {why}")
 
 
 def _as_json(summary: Summary, unreached: list[str]) -> dict[str, object]:

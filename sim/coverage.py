@@ -498,7 +498,7 @@ class Marks(Checker):
                 self._mark("an address without a subnet came from the second range")
             case Allocate(subnet=subnet, instead=(_, *_)), Leased(lease) if lease.block != subnet:
                 self._mark("an address came from another subnet instead")
-            case AllocateAll(), AllLeased(leased) if all(one.new for one in leased):
+            case AllocateAll(), AllLeased(leased) if all(part.new for part in leased):
                 self._mark("addresses of two ranges were leased together")
             case AllocateAll(), NoSpaceError():
                 self._mark("one of two addresses was not to be had, and none was leased")
