@@ -31,8 +31,8 @@ class Catcher(NamedTuple):
 def of_tier_a() -> list[Mutant]:
     """The mutants of the numbered rules of tier A, in the order of the rules."""
     every = (*MUTANTS.values(), *TESTED.values())
-    found = [one for one in every if re.match(r"[SV]\d", one.rule) and one.rule not in ONLY_FOR_TIER_B]
-    return sorted(found, key=lambda one: (one.rule[0], int(re.findall(r"\d+", one.rule)[0])))
+    found = [mutant for mutant in every if re.match(r"[SV]\d", mutant.rule) and mutant.rule not in ONLY_FOR_TIER_B]
+    return sorted(found, key=lambda mutant: (mutant.rule[0], int(re.findall(r"\d+", mutant.rule)[0])))
 
 
 def listed() -> dict[str, int | str]:

@@ -141,22 +141,24 @@ def main(options: argparse.Namespace) -> int:
     """Exit status: 0 if every mutant was caught, else 1. Raises RequestError on an unknown name."""
     if options.table or options.named:
         return _of_tier_a(options)
-    names = options.names or [*MUTANTS, *(TESTED if options.check else ())]
+    names = options.names
+    if not names:
+        names = [*MUTANTS, *TESTED] if options.check else list(MUTANTS)
     for name in names:
         known(name)
     if options.check:
         return _check(names, options.jobs)
     found: list[Found] = []
     with ProcessPoolExecutor(max(1, options.jobs)) as pool:
-        for one in pool.map(_hunt, names, repeat(None if options.quick else options.seeds)):
-            found.append(one)
+        for hunt in pool.map(_hunt, names, repeat(None if options.quick else options.seeds)):
+            found.append(hunt)
             if not options.markdown:
-                print(json.dumps(asdict(one)) if options.json else _line(one), flush=True)
+                print(json.dumps(asdict(hunt)) if options.json else _line(hunt), flush=True)
     if options.markdown:
         print(_table(found))
     elif not options.json:
         print(_summary(found))
-    return 0 if all(one.caught_by for one in found) else 1
+    return 0 if all(hunt.caught_by for hunt in found) else 1
 
 
 def _of_tier_a(options: argparse.Namespace) -> int:
@@ -215,9 +217,9 @@ def _line(found: Found) -> str:
 
 
 def _summary(found: list[Found]) -> str:
-    caught = [one for one in found if one.caught_by]
-    median = sorted(one.seeds for one in caught)[len(caught) // 2] if caught else 0
-    surprising = sum(1 for one in caught if one.surprising)
+    caught = [hunt for hunt in found if hunt.caught_by]
+    median = sorted(hunt.seeds for hunt in caught)[len(caught) // 2] if caught else 0
+    surprising = sum(1 for hunt in caught if hunt.surprising)
     return (
         f"{len(caught)} of {len(found)} mutants caught, half of them within {median} seeds;"
         f" {surprising} by another checker than expected"
@@ -227,7 +229,12 @@ def _summary(found: list[Found]) -> str:
 def _table(found: list[Found]) -> str:
     """A Markdown table. A checker in brackets was not expected to catch the mutant."""
     rows = ["| mutant | what it does wrong | rule | caught by | seeds | events |", "|---|---|---|---|---:|---:|"]
-    for one in found:
-        by = f"(`{one.caught_by}`)" if one.surprising else f"`{one.caught_by}`" if one.caught_by else "not caught"
-        rows.append(f"| `{one.name}` | {one.does} | {one.rule} | {by} | {one.seeds} | {one.events} |")
+    for hunt in found:
+        if hunt.surprising:
+            by = f"(`{hunt.caught_by}`)"
+        elif hunt.caught_by:
+            by = f"`{hunt.caught_by}`"
+        else:
+            by = "not caught"
+        rows.append(f"| `{hunt.name}` | {hunt.does} | {hunt.rule} | {by} | {hunt.seeds} | {hunt.events} |")
     return "\n".join(rows)
