@@ -62,9 +62,12 @@ def copy_simulator(root: Path, scratch: Path) -> dict[str, str]:
         for path in sorted((root / folder).rglob("*")):
             if path.is_file() and "__pycache__" not in path.parts:
                 place = Path(target, path.relative_to(root / folder))
-                copy, content = scratch / place, path.read_bytes()
+                content = path.read_bytes()
+                if path.suffix == ".py":
+                    content = SIM_IMPORT.sub(rb"\1ringipam_sim._sim", content)
+                copy = scratch / place
                 copy.parent.mkdir(parents=True, exist_ok=True)
-                copy.write_bytes(SIM_IMPORT.sub(rb"\1ringipam_sim._sim", content) if path.suffix == ".py" else content)
+                copy.write_bytes(content)
                 places[str(copy)] = place.as_posix()
     return places
 
@@ -72,16 +75,17 @@ def copy_simulator(root: Path, scratch: Path) -> dict[str, str]:
 def compile_program(source: Path, program: Path) -> str:
     """Compile `source` to `program`; returns why that failed, or an empty string."""
     program.unlink(missing_ok=True)
-    compiler = os.environ.get("CC")
+    chosen = os.environ.get("CC")
+    compilers = (f"{chosen} -static", chosen) if chosen else COMPILERS
     flags = shlex.split(os.environ.get("CFLAGS", "")) + shlex.split(os.environ.get("LDFLAGS", ""))
     problem = ""
-    for one in (f"{compiler} -static", compiler) if compiler else COMPILERS:
-        command = [*shlex.split(one), "-std=c99", "-Os", *flags, "-s", "-o", str(program), str(source)]
+    for compiler in compilers:
+        command = [*shlex.split(compiler), "-std=c99", "-Os", *flags, "-s", "-o", str(program), str(source)]
         try:
             subprocess.run(command, check=True, capture_output=True, text=True, timeout=COMPILE_S_MAX)
             return ""
         except subprocess.CalledProcessError as error:
-            problem = " ".join(f"{one} fails: {error.stderr}".split())[:500]
+            problem = " ".join(f"{compiler} fails: {error.stderr}".split())[:500]
         except (OSError, subprocess.TimeoutExpired) as error:
             problem = str(error)
     return problem

@@ -21,7 +21,7 @@ def main() -> int:
     options = parser.parse_args()
     os.umask(0o022)
     try:
-        base = options.base and options.base.absolute()
+        base = options.base.absolute() if options.base else None
         built = _build(options.kind, options.arch, options.out.absolute(), base, options.plugins)
     except (BuildError, OSError) as error:
         print(f"packages: {error}", file=sys.stderr)
@@ -39,10 +39,13 @@ def _build(kind: str, architecture: str | None, out: Path, base: Path | None, pl
     if kind == "ansible":
         return [collection.build(out)]
     if kind == "wheels":
-        return [wheels.build(one, out) for one in ([architecture] if architecture else MACHINES)]
+        architectures = [architecture] if architecture else list(MACHINES)
+        return [wheels.build(name, out) for name in architectures]
     architecture = architecture or this_architecture()
     package = deb.build(wheels.build(architecture, out), architecture, out)
-    return [package if kind == "deb" else image.build(package, out, base, plugins)]
+    if kind == "deb":
+        return [package]
+    return [image.build(package, out, base, plugins)]
 
 
 if __name__ == "__main__":

@@ -83,20 +83,20 @@ def _add_modules(wheel: Path, architecture: str, target: Path, scratch: Path) ->
     versions = scratch / "versions.txt"
     versions.write_text("")
     for minor in PYTHONS:
-        one = scratch / f"3.{minor}"
+        installed = scratch / f"3.{minor}"
         run(
             *(sys.executable, "-m", "uv", "pip", "install", "--python", sys.executable, "--only-binary=:all:"),
             *(f"--python-version=3.{minor}", f"--python-platform={platform}", "--constraints", versions),
-            *("--target", one, wheel),
+            *("--target", installed, wheel),
         )
         # The first counts where names are the same: its `abi3` modules work with all later versions.
-        for path in one.rglob("*"):
-            merged = target / path.relative_to(one)
+        for path in installed.rglob("*"):
+            merged = target / path.relative_to(installed)
             if path.is_file() and not merged.exists():
                 merged.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(path, merged)
-        found = distributions(path=[str(target)])
-        versions.write_text("".join(f"{each.name}=={each.version}\n" for each in found))
+        libraries = distributions(path=[str(target)])
+        versions.write_text("".join(f"{library.name}=={library.version}\n" for library in libraries))
     shutil.rmtree(target / "bin")  # scripts that name this machine's Python
     for pattern in (".lock", "*.dist-info/direct_url.json", "*.dist-info/uv_cache.json"):
         for path in target.glob(pattern):
@@ -107,7 +107,8 @@ def _add_environment(tree: Path) -> None:
     home = tree / HOME
     write(home / "pyvenv.cfg", "home = /usr/bin\ninclude-system-site-packages = false\n")
     links = {f"lib/python3.{minor}/site-packages/ringipam.pth": "../../../current.pth" for minor in PYTHONS}
-    for name, target in (links | {"bin/python": "/usr/bin/python3"}).items():
+    links["bin/python"] = "/usr/bin/python3"
+    for name, target in links.items():
         (home / name).parent.mkdir(parents=True)
         (home / name).symlink_to(target)
     for command, module in COMMANDS.items():

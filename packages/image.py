@@ -32,7 +32,8 @@ def build(package: Path, out: Path, base: Path | None = None, plugins: Path | No
     system.require_root()
     archive = out / f"ringipam_{VERSION}_{this_architecture()}.image.tar"
     with tempfile.TemporaryDirectory(prefix="ringipam-", dir=out) as directory:
-        root, layer = Path(directory, "root"), Path(directory, "layer.tar")
+        root = Path(directory, "root")
+        layer = Path(directory, "layer.tar")
         if base is None:
             system.bootstrap(root, SUITE)
         else:
@@ -41,8 +42,10 @@ def build(package: Path, out: Path, base: Path | None = None, plugins: Path | No
         plugins = plugins or build_plugins(root, Path(directory, "builder"))
         progress(f"building {archive.name}")
         (root / PLUGINS).mkdir(parents=True)
-        for name in ("ptp", "portmap", "loopback", *(path.name for path in plugins.glob("LICENSE"))):
+        for name in ("ptp", "portmap", "loopback"):
             shutil.copy(plugins / name, root / PLUGINS)
+        if (plugins / "LICENSE").exists():
+            shutil.copy(plugins / "LICENSE", root / PLUGINS)
         shutil.copy(package, root / "package.deb")
         run("chroot", root, "env", "-i", f"PATH={PATH}", "dpkg", "--force-unsafe-io", "--install", "/package.deb")
         # The daemon of a container runs as root without the right to override permissions.

@@ -81,7 +81,8 @@ def add_packages(root: Path, *packages: str) -> None:
 
 def next_release(package: Path, directory: Path) -> Path:
     """Return the package with a higher version, which `ringipam --version` shows too."""
-    tree, version = directory / "next", f"{VERSION}.1"
+    tree = directory / "next"
+    version = f"{VERSION}.1"
     run("dpkg-deb", "--raw-extract", package, tree)
     for path in (tree / "DEBIAN/control", *tree.glob("usr/lib/ringipam/unpacked/ringipam-*.dist-info/METADATA")):
         path.write_text(path.read_text().replace(f"\nVersion: {VERSION}\n", f"\nVersion: {version}\n"))
@@ -132,9 +133,8 @@ def _wait_for_systemd(power: subprocess.Popen[bytes], log: Path) -> Machine:
     while power.poll() is None and time.monotonic() < end:
         for machine in map(Machine, _children(power)):
             with suppress(OSError):
-                if Path(f"/proc/{machine.first_pid}/comm").read_text() == "systemd\n" and (
-                    machine.path("/run/systemd/private").exists()
-                ):
+                is_systemd = Path(f"/proc/{machine.first_pid}/comm").read_text() == "systemd\n"
+                if is_systemd and machine.path("/run/systemd/private").exists():
                     machine.run("systemctl start multi-user.target")  # waits until it is reached
                     return machine
         time.sleep(0.1)

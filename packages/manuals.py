@@ -22,10 +22,12 @@ def generate(share: Path) -> None:
     parser = build_parser()
     pages = share / "man/man1"
     pages.mkdir(parents=True)
-    for one in (parser, *_commands(parser)):
-        page = Manpage(one, format="single-commands-section")
-        page.prog, page.description = one.prog.replace(" ", "-"), one.description
-        page.source, page.manual = f"ringipam {VERSION}", "ringipam manual"
+    for command in (parser, *_commands(parser)):
+        page = Manpage(command, format="single-commands-section")
+        page.prog = command.prog.replace(" ", "-")
+        page.description = command.description
+        page.source = f"ringipam {VERSION}"
+        page.manual = "ringipam manual"
         (pages / f"{page.prog}.1.gz").write_bytes(gzip.compress(str(page).encode(), mtime=0))
     _mark_paths(parser)
     for shell, path in COMPLETIONS.items():

@@ -80,14 +80,15 @@ def spelled(hint: Any, name_of: Callable[[type], str]) -> str:
     if origin is Literal:
         return f"Literal[{', '.join(map(repr, arguments))}]"
     if origin in (Union, UnionType):
-        text = " | ".join(spelled(one, name_of) for one in arguments if one is not UnsetType)
+        text = " | ".join(spelled(member, name_of) for member in arguments if member is not UnsetType)
         for long, short in SHORT.items():
             text = text.replace(long, short)
         return text
     if origin is tuple:  # as in JSON
-        return f"list[{' | '.join(dict.fromkeys(spelled(one, name_of) for one in arguments if one is not ...))}]"
+        members = [spelled(member, name_of) for member in arguments if member is not ...]
+        return f"list[{' | '.join(dict.fromkeys(members))}]"
     if origin is not None:
-        return f"{origin.__name__}[{', '.join(spelled(one, name_of) for one in arguments)}]"
+        return f"{origin.__name__}[{', '.join(spelled(argument, name_of) for argument in arguments)}]"
     if hint in (None, NoneType):
         return "None"
     return name_of(hint) if hint.__module__.startswith("ringipam") else str(hint.__name__)
@@ -98,9 +99,9 @@ def docstring(text: str, depth: int) -> str:
     indent = "    " * depth
     parts = f'"""{text}"""'.split("\n\n")
 
-    def filled(item: str) -> str:
-        further = indent + "    " * item.startswith(":param")
-        words = " ".join(item.split())
+    def filled(passage: str) -> str:
+        further = f"{indent}    " if passage.startswith(":param") else indent
+        words = " ".join(passage.split())
         return textwrap.fill(words, WIDTH, initial_indent=indent, subsequent_indent=further, break_on_hyphens=False)
 
     def paragraph(part: str) -> str:
@@ -118,15 +119,16 @@ class Results:
         self.sources: dict[str, str] = {}
         self._reports: dict[str, type] = {}
         self._old: dict[Any, dict[str, str]] = {}
-        for one in OPERATIONS:
-            if issubclass(one.kind, families.WITH_OLD_FIELDS):
-                self._old[one.answer] = {families.IPV6: f'NotRequired["{dict_name(one.answer)}"]'}
-            if one.kind in (ShowStatus, ShowRing):
-                self._old[one.answer]["universe"] = "str"
+        for operation in OPERATIONS:
+            if issubclass(operation.kind, families.WITH_OLD_FIELDS):
+                self._old[operation.answer] = {families.IPV6: f'NotRequired["{dict_name(operation.answer)}"]'}
+            if operation.kind in (ShowStatus, ShowRing):
+                self._old[operation.answer]["universe"] = "str"
 
     def name_of(self, report: Any) -> str:
         name = dict_name(report)
-        assert self._reports.setdefault(name, report) is report, f"two reports are called {report.__name__}"
+        first_report = self._reports.setdefault(name, report)
+        assert first_report is report, f"two reports are called {report.__name__}"
         if name not in self.sources:
             self.sources[name] = self._source(name, report)
         return name
@@ -140,21 +142,27 @@ class Results:
             hints[field.encode_name] = f"NotRequired[{hint}]" if may_lack else hint
             notes[field.encode_name] = next(_descriptions(field.type), "")
         for key, hint in self._old.get(report, {}).items():
-            hints[key], notes[key] = hint, "Old: for programs of release 0.1."
+            hints[key] = hint
+            notes[key] = "Old: for programs of release 0.1."
         if any(map(keyword.iskeyword, hints)):
             items = "".join(f"{key!r}: {hint}," for key, hint in hints.items())
             return f"{name} = TypedDict({name!r}, {{{items}}})\n"
-        lines = [f"    {key}: {hint}\n{docstring(notes[key], 1) if notes[key] else ''}" for key, hint in hints.items()]
-        about = docstring(inspect.cleandoc(report.__doc__), 1) + "\n" if report.__doc__ else ""
-        return f"class {name}(TypedDict):\n{about}{''.join(lines)}"
+        lines = [f"class {name}(TypedDict):\n"]
+        if report.__doc__:
+            lines.append(docstring(inspect.cleandoc(report.__doc__), 1) + "\n")
+        for key, hint in hints.items():
+            lines.append(f"    {key}: {hint}\n")
+            if notes[key]:
+                lines.append(docstring(notes[key], 1))
+        return "".join(lines)
 
 
 def _descriptions(hint: Any) -> Iterator[str]:
-    for one in get_args(hint):
-        if isinstance(one, Meta) and one.description:
-            yield one.description
-        elif get_origin(one) is Annotated:
-            yield from _descriptions(one)
+    for argument in get_args(hint):
+        if isinstance(argument, Meta) and argument.description:
+            yield argument.description
+        elif get_origin(argument) is Annotated:
+            yield from _descriptions(argument)
 
 
 class Stub:
@@ -170,9 +178,11 @@ class Stub:
 
     def served(self, operation: Operation) -> str:
         shape = operation.signature()
-        first, *parameters = shape.parameters.values()
-        hints = [re.sub(r"^list\[", "Iterable[", spelled(one.annotation, self._name_of)) for one in parameters]
-        parameters = [first, *(one.replace(annotation=hint) for one, hint in zip(parameters, hints, strict=True))]
+        receiver, *arguments = shape.parameters.values()
+        parameters = [receiver]
+        for argument in arguments:
+            hint = re.sub(r"^list\[", "Iterable[", spelled(argument.annotation, self._name_of))
+            parameters.append(argument.replace(annotation=hint))
         returned = operation.answer if isinstance(shape.return_annotation, str) else shape.return_annotation
         shape = shape.replace(parameters=parameters, return_annotation=spelled(returned, self._name_of))
         return _function(operation.name, shape, operation.docstring())
@@ -180,26 +190,38 @@ class Stub:
 
 def _function(name: str, shape: inspect.Signature, about: str) -> str:
     """`shape` has its annotations as source code."""
-    parts, has_star = [], False
-    for one in shape.parameters.values():
-        if one.kind is one.KEYWORD_ONLY and not has_star:
+    parts = []
+    has_star = False
+    for parameter in shape.parameters.values():
+        if parameter.kind is parameter.KEYWORD_ONLY and not has_star:
             parts.append("*")
-        has_star |= one.kind in (one.VAR_POSITIONAL, one.KEYWORD_ONLY)
-        hint = "" if one.annotation is one.empty else f": {one.annotation}"
-        default = "" if one.default is one.empty else f" = {'...' if one.default is ... else repr(one.default)}"
-        parts.append(f"{'*' * (one.kind is one.VAR_POSITIONAL)}{one.name}{hint}{default}")
+        if parameter.kind in (parameter.VAR_POSITIONAL, parameter.KEYWORD_ONLY):
+            has_star = True
+        parts.append(_parameter(parameter))
     return f"def {name}({', '.join(parts)}) -> {shape.return_annotation}:\n{docstring(about, 2)}\n"
+
+
+def _parameter(parameter: inspect.Parameter) -> str:
+    source = parameter.name
+    if parameter.kind is parameter.VAR_POSITIONAL:
+        source = f"*{source}"
+    if parameter.annotation is not parameter.empty:
+        source += f": {parameter.annotation}"
+    if parameter.default is ...:
+        source += " = ..."
+    elif parameter.default is not parameter.empty:
+        source += f" = {parameter.default!r}"
+    return source
 
 
 def _config() -> str:
     parameters = [inspect.Parameter("self", inspect.Parameter.POSITIONAL_OR_KEYWORD)]
     for field in sorted(dataclasses.fields(Config), key=lambda field: bool(field.kw_only)):
-        kind = inspect.Parameter.KEYWORD_ONLY if field.kw_only else parameters[0].kind
+        kind = inspect.Parameter.KEYWORD_ONLY if field.kw_only else inspect.Parameter.POSITIONAL_OR_KEYWORD
         hint = WIDER.get(field.name, str(field.type).replace("Path", PATH))
         is_plain = isinstance(field.default, str | int | float | tuple | None)
-        parameters.append(
-            inspect.Parameter(field.name, kind, default=field.default if is_plain else ..., annotation=hint)
-        )
+        default = field.default if is_plain else ...
+        parameters.append(inspect.Parameter(field.name, kind, default=default, annotation=hint))
     about = inspect.cleandoc(Config.__doc__ or "")
     init = _function("__init__", inspect.Signature(parameters, return_annotation="None"), about)
     summary = about.partition("\n\n")[0]
@@ -211,15 +233,16 @@ def sources() -> dict[Path, str]:
     features.modules("requests")
     results = Results()
     stub = Stub(results)
-    operations = sorted(OPERATIONS, key=lambda one: one.name)
-    served = [stub.served(one) for one in operations if one.has_method]
+    operations = sorted(OPERATIONS, key=lambda operation: operation.name)
+    served = [stub.served(operation) for operation in operations if operation.has_method]
     written = [
         _function(name, inspect.signature(method), inspect.getdoc(method) or "")
         for name, method in written_out().items()
     ]
-    for one in operations:
-        if issubclass(one.answer, Report) and any(f"results.{dict_name(one.answer)}:" in text for text in written):
-            results.name_of(one.answer)
+    for operation in operations:
+        answer = operation.answer
+        if issubclass(answer, Report) and any(f"results.{dict_name(answer)}:" in text for text in written):
+            results.name_of(answer)
     results.name_of(EventsReport)  # only the clients have a method for it
     classes = [
         "class AsyncMethods:\n" + "".join(f"    async {text}" for text in served),

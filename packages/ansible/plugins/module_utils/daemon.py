@@ -26,7 +26,8 @@ class DaemonError(Exception):
 
     def __init__(self, message: str, code: str | None = None, *, already_done: bool = False) -> None:
         super().__init__(message)
-        self.code, self.already_done = code, already_done
+        self.code = code
+        self.already_done = already_done
 
 
 class _Connection(HTTPConnection):
@@ -44,14 +45,17 @@ class Daemon:
     """No method repeats a request. All raise DaemonError."""
 
     def __init__(self, module: AnsibleModule) -> None:
-        self._module, self._socket = module, module.params["socket"]
+        self._module = module
+        self._socket = module.params["socket"]
         self.warn: Callable[[str], None] = module.warn
 
     def ask(self, method: str, *path: str, body: dict[str, Any] | None = None, **query: str) -> Any:
         """Send a request for /v1/PATH, and return its answer."""
         target = "/".join(("/v1", *(quote(part, safe="") for part in path)))
-        target += f"?{urlencode(query, quote_via=quote)}" if query else ""
-        connection = _Connection(self._socket, SILENCE_S + max(0, (body or {}).get("timeout_s", 0)))
+        if query:
+            target += f"?{urlencode(query, quote_via=quote)}"
+        allowed_s = body.get("timeout_s", 0) if body else 0
+        connection = _Connection(self._socket, SILENCE_S + max(0, allowed_s))
         try:
             with closing(connection):
                 connection.request(method, target, None if body is None else json.dumps(body).encode())

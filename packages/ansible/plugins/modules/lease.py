@@ -129,14 +129,17 @@ Json = Dict[str, Any]
 
 def manage(daemon: Daemon, wanted: Json, is_check: bool) -> Json:
     _check(wanted)
-    wanted = {**wanted, "number": None if wanted["number"] == "any" else wanted["number"]}
+    if wanted["number"] == "any":
+        wanted = {**wanted, "number": None}
     if wanted["state"] == "absent":
         _await_certainty(daemon, wanted)
     held = daemon.ask("GET", "leases", id=wanted["id"])["leases"]
     if not (wanted["address"] or wanted["number"]):  # an id alone never means a device that another host has claimed
         host = daemon.ask("GET", "status")["peer"]["name"]
         held = [lease for lease in held if lease["class"] != "static" or lease["host"] == host]
-    return (_present if wanted["state"] == "present" else _absent)(daemon, wanted, held, is_check)
+    if wanted["state"] == "present":
+        return _present(daemon, wanted, held, is_check)
+    return _absent(daemon, wanted, held, is_check)
 
 
 def _check(wanted: Json) -> None:
@@ -179,13 +182,16 @@ def _await_certainty(daemon: Daemon, wanted: Json) -> None:
 
 
 def _present(daemon: Daemon, wanted: Json, held: list[Json], is_check: bool) -> Json:
-    pool = _pool(daemon, wanted["pool"], 1 if is_check else POOL_LOOKS) if wanted["pool"] else None
+    looks = 1 if is_check else POOL_LOOKS
+    pool = _pool(daemon, wanted["pool"], looks) if wanted["pool"] else None
     if is_check:
         before = next(filter(_is_answer(daemon, wanted, pool), held), None)
-        found, after = before, _foreseen(wanted, before)
+        found = before
+        after = _foreseen(wanted, before)
     else:
         found = _request(daemon, wanted)
-        before, after = next((lease for lease in held if lease["lease"] == found["lease"]), None), _shown(found)
+        before = next((lease for lease in held if lease["lease"] == found["lease"]), None)
+        after = _shown(found)
     guest = None
     if found and found["class"] != "block":
         guest = daemon.ask("GET", "guest", id=found["id"], address=found["address"])
@@ -223,7 +229,7 @@ def _is_answer(daemon: Daemon, wanted: Json, pool: str | None) -> Callable[[Json
     else:
         status = daemon.ask("GET", "status")
         subnets = status["subnet"].split()
-        subnets += [lease["range"] for lease in status["ranges"] if lease.get("state") == "draining"]
+        subnets += [iprange["range"] for iprange in status["ranges"] if iprange.get("state") == "draining"]
     return lambda lease: lease["class"] != "block" and ip_network(lease["subnet"]) in map(ip_network, subnets)
 
 
@@ -243,9 +249,11 @@ def _foreseen(wanted: Json, before: Json | None) -> Json:
 
 
 def _absent(daemon: Daemon, wanted: Json, held: list[Json], is_check: bool) -> Json:
-    pool = _pool(daemon, wanted["pool"], 1) if wanted["pool"] and held else None
-    if wanted["pool"] and held and not pool:
-        daemon.warn(f"there is no pool {wanted['pool']}, so {wanted['id']} keeps {', '.join(map(_cidr, held))}")
+    pool = None
+    if wanted["pool"] and held:
+        pool = _pool(daemon, wanted["pool"], 1)
+        if not pool:
+            daemon.warn(f"there is no pool {wanted['pool']}, so {wanted['id']} keeps {', '.join(map(_cidr, held))}")
     ending = [lease for lease in held if _fits(lease, wanted, pool)]
     for lease in ending:
         # The daemon takes a release by number as proof that the engine has given the block up (safety.md S42).
@@ -282,7 +290,8 @@ def _fits(lease: Json, wanted: Json, pool: str | None) -> bool:
 def _pool(daemon: Daemon, name: str, looks: int) -> str | None:
     """Return the CIDR of a pool, or None if this host knows no such pool."""
     for look in range(looks):
-        time.sleep(PAUSE_S if look else 0)
+        if look > 0:
+            time.sleep(PAUSE_S)
         if pool := daemon.ask("GET", "plan")["plan"].get("pool", {}).get(name):
             return str(pool["cidr"])
     return None
@@ -297,7 +306,9 @@ def _shown(lease: Json | None) -> Json:
     if lease is None:
         return {}
     shown = {"id": lease["id"], "address": _cidr(lease), "class": lease["class"], "number": lease["lease"]}
-    return {**shown, "description": note} if (note := lease["labels"].get("description")) else shown
+    if description := lease["labels"].get("description"):
+        shown["description"] = description
+    return shown
 
 
 if __name__ == "__main__":

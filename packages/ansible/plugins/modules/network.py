@@ -70,11 +70,11 @@ def network(daemon: Daemon, wanted: Json, is_check: bool) -> Json:
     if not name[:1].isalnum():  # the command would take it for an option
         raise DaemonError(f"the name of a network begins with a letter or digit: not {name!r}", "bad_request")
     known = daemon.ask("GET", "networks")
-    found = next((one for one in known["networks"] if one["name"] == name), None)
+    found = next((listed for listed in known["networks"] if listed["name"] == name), None)
     if wanted["state"] == "absent":
         return _absent(daemon, name, found, is_check)
-    for one in known["left_out"]:
-        daemon.warn(f"{one['host']} is left out: {one['reason']}")
+    for left_out in known["left_out"]:
+        daemon.warn(f"{left_out['host']} is left out: {left_out['reason']}")
     if is_check and found is None:
         size = "a free subnet" if wanted["size"] is None else f"a free /{wanted['size']}"
         after = {"name": name, "subnets": [wanted["subnet"] or size]}
@@ -85,10 +85,12 @@ def network(daemon: Daemon, wanted: Json, is_check: bool) -> Json:
     else:
         options = [f"--{option}={wanted[option]}" for option in ("size", "subnet") if wanted[option] is not None]
         done = _change(daemon, "create", name, *options)
-        found, is_new = done["network"], done["changed"]
+        found = done["network"]
+        is_new = done["changed"]
     assert found is not None
     diff = {"before": {} if is_new else found, "after": found}
-    return {"changed": is_new, "subnets": found["subnets"], "pool": next(iter(found["pools"]), name), "diff": diff}
+    pool = next(iter(found["pools"]), name)
+    return {"changed": is_new, "subnets": found["subnets"], "pool": pool, "diff": diff}
 
 
 def _absent(daemon: Daemon, name: str, found: Json | None, is_check: bool) -> Json:
@@ -110,9 +112,10 @@ def _check_fits(found: Json, wanted: Json) -> None:
         subnet = None if wanted["subnet"] is None else ip_network(wanted["subnet"])
     except ValueError as error:
         raise DaemonError(f"subnet: {error}", "bad_request") from None
-    subnets = map(ip_network, found["subnets"])
-    if not any(subnet in (None, one) and wanted["size"] in (None, one.prefixlen) for one in subnets):
-        raise DaemonError(f"the network {found['name']} exists, and has {' and '.join(found['subnets'])}", "in_use")
+    for existing in map(ip_network, found["subnets"]):
+        if subnet in (None, existing) and wanted["size"] in (None, existing.prefixlen):
+            return
+    raise DaemonError(f"the network {found['name']} exists, and has {' and '.join(found['subnets'])}", "in_use")
 
 
 if __name__ == "__main__":

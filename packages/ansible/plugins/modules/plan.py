@@ -66,7 +66,9 @@ def plan(daemon: Daemon, wanted: dict[str, Any], is_check: bool) -> dict[str, An
     if wanted["plan"] is None and wanted["toml"] is None:
         raise DaemonError("give plan or toml", "bad_request")
     text = wanted["toml"] if wanted["plan"] is None else "\n".join(_pairs(wanted["plan"]))
-    options = ["--dry-run" if is_check else "--yes", *([] if wanted["replace"] else ["--merge"])]
+    options = ["--dry-run" if is_check else "--yes"]
+    if not wanted["replace"]:
+        options.append("--merge")
     try:
         done = daemon.command("apply", "-", *options, stdin=text)
     except DaemonError as error:
@@ -77,7 +79,9 @@ def plan(daemon: Daemon, wanted: dict[str, Any], is_check: bool) -> dict[str, An
     for note in done["notes"]:
         daemon.warn(note)
     changes = done["changes"]
-    diff = {side: {one["name"]: one[side] for one in changes if one[side] is not None} for side in ("before", "after")}
+    diff = {}
+    for side in ("before", "after"):
+        diff[side] = {change["name"]: change[side] for change in changes if change[side] is not None}
     return {"changed": bool(changes), "changes": changes, "notes": done["notes"], "diff": diff}
 
 
@@ -90,7 +94,7 @@ def _toml(value: object) -> str:
     if isinstance(value, dict):
         return "{" + ", ".join(_pairs(value)) + "}"
     if isinstance(value, list):
-        return "[" + ", ".join(_toml(item) for item in value if item is not None) + "]"
+        return "[" + ", ".join(_toml(element) for element in value if element is not None) + "]"
     return json.dumps(value, ensure_ascii=False, default=str).replace("\x7f", "\\u007f")
 
 
