@@ -136,6 +136,32 @@ def test_a_workbook_has_several_sheets_titles_and_merged_cells(run: Run, tmp_pat
     ]
 
 
+@pytest.mark.parametrize("target", ["/xl/worksheets/", "worksheets/", "../xl/worksheets/"])
+def test_merged_cells_count_only_in_their_own_sheet(run: Run, tmp_path: Path, target: str) -> None:
+    """Excel names the files of sheets by relative paths, and their numbers need not follow the order of the sheets."""
+    book = openpyxl.Workbook()
+    book.remove(book.active)
+    for title, number in ("R&D", 41), ("Lab", 42):
+        sheet = book.create_sheet(title)
+        sheet.append(["IP", "Name", "Note"])
+        sheet.append([f"10.{number}.0.5/24", f"a{number}", "lent"])
+        sheet.append([f"10.{number}.0.6/24", f"b{number}"])
+    book["R&D"].merge_cells("C2:C3")
+    book.save(tmp_path / "saved.xlsx")
+    with zipfile.ZipFile(tmp_path / "saved.xlsx") as saved, zipfile.ZipFile(tmp_path / "plan.xlsx", "w") as changed:
+        for name in saved.namelist():
+            content = saved.read(name).replace(b"sheet1.xml", b"sheet7.xml")
+            content = content.replace(b'Target="/xl/worksheets/', f'Target="{target}'.encode())
+            changed.writestr(name.replace("sheet1.xml", "sheet7.xml"), content)
+
+    assert addresses(planned(run, tmp_path / "plan.xlsx")) == [
+        "device 10.41.0.5/24 a41 lent",
+        "device 10.41.0.6/24 b41 lent",
+        "device 10.42.0.5/24 a42 lent",
+        "device 10.42.0.6/24 b42",
+    ]
+
+
 def test_phpipam_writes_the_old_format_of_excel(run: Run, tmp_path: Path) -> None:
     book = xlwt.Workbook()
     sheet = book.add_sheet("Printers")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import posixpath
 import re
 import warnings
 import zipfile
@@ -32,6 +33,8 @@ SEPARATORS = "\t;,|"
 SAMPLED = 200
 RULE = re.compile(r"(?m)^(?=.*(?:---|===|─|═))[-=+|:;, \t─-╿]++$")
 """A line that is drawn between rows."""
+MERGED_CELLS = re.compile(rb'mergeCell ref="([A-Z]+[0-9]+:[A-Z]+[0-9]+)"')
+RELATIONSHIP_ID = "{http://schemas.openxmlformats.org/officeDocument/2006/relationships}id"
 
 Row = tuple[int, list[str]]
 """A line's number and its cells."""
@@ -150,6 +153,7 @@ def _of_xlsx(data: bytes, name: str) -> Iterator[Sheet]:
     from openpyxl.utils import range_boundaries
 
     sheets: list[Any] = load_workbook(io.BytesIO(data), read_only=True, data_only=True, keep_links=False).worksheets
+    sheet_files = _sheet_files(archive)
     count = 0
     for sheet in sheets:
         sheet.reset_dimensions()  # some programs write wrong ones
@@ -158,10 +162,29 @@ def _of_xlsx(data: bytes, name: str) -> Iterator[Sheet]:
         if (count := count + len(rows)) > ROWS_MAX:
             raise TooLargeError(f"{name} has more than {ROWS_MAX:,} rows: split it")
         # openpyxl tells merged cells only if it loads a whole sheet, which takes ten times the memory.
-        merged = re.findall(rb'mergeCell ref="([A-Z]+[0-9]+:[A-Z]+[0-9]+)"', archive.read(sheet._worksheet_path))
+        merged = MERGED_CELLS.findall(archive.read(sheet_files[sheet.title]))
         bounds: list[Any] = [range_boundaries(cells.decode()) for cells in merged]
         _fill(rows, ((top, bottom, left - 1) for left, top, _, bottom in bounds))
         yield Sheet(f"{name}:{sheet.title}:", rows)
+
+
+def _sheet_files(archive: zipfile.ZipFile) -> dict[str, str]:
+    """Return the file of each sheet in an XLSX archive, by the sheet's title. openpyxl does not tell it."""
+    from defusedxml.ElementTree import fromstring
+
+    workbook = "xl/workbook.xml"
+    for part in fromstring(archive.read("[Content_Types].xml")).iterfind("{*}Override"):
+        if part.get("ContentType", "").endswith(".main+xml"):
+            workbook = part.get("PartName").removeprefix("/")
+    folder, workbook_name = posixpath.split(workbook)
+    relationships = fromstring(archive.read(posixpath.join(folder, "_rels", f"{workbook_name}.rels")))
+    targets = {relationship.get("Id"): relationship.get("Target") for relationship in relationships}
+    files = {}
+    for sheet in fromstring(archive.read(workbook)).iterfind("{*}sheets/{*}sheet"):
+        if target := targets.get(sheet.get(RELATIONSHIP_ID)):
+            path = posixpath.join(folder, target)  # a target is absolute, or relative to the workbook
+            files[sheet.get("name")] = posixpath.normpath(path).removeprefix("/")
+    return files
 
 
 def _of_xls(data: bytes, name: str) -> Iterator[Sheet]:
