@@ -31,6 +31,8 @@ GLIBC = "2.28"
 HOME = "usr/lib/ringipam"
 UNIT = ROOT / "ringipam/systemd/ringipam.service"
 SCRIPTS = Path(__file__).parent / "debian"
+BESIDE_THE_MANUAL = ("README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "LICENSE")
+"""The files outside of `docs` that its pages lead to."""
 
 COMMANDS = {"ringipam": "ringipam.__main__", "ringipam-sim": "ringipam_sim.__main__"}
 """Each with the module that has its `main`."""
@@ -117,9 +119,17 @@ def _add_environment(tree: Path) -> None:
 
 def _add_documents(share: Path) -> None:
     manuals.generate(share)
+    _add_manual(share / "doc/ringipam")
     licences = f"The licences of the libraries that it contains are in /{HOME}/unpacked/*.dist-info."
     notice = f"ringipam is licensed under {PROJECT['license']}.\n{licences}\n\n"
     write(share / "doc/ringipam/copyright", notice + (ROOT / "LICENSE").read_text())
+
+
+def _add_manual(target: Path) -> None:
+    """Copy the manual as it lies in a checkout, and uncompressed, so that its links and the paths in messages work."""
+    shutil.copytree(ROOT / "docs", target / "docs", ignore=shutil.ignore_patterns("tools", "__pycache__", ".*"))
+    for name in BESIDE_THE_MANUAL:
+        shutil.copy(ROOT / name, target)
 
 
 def _add_control(tree: Path, architecture: str) -> None:

@@ -15,6 +15,10 @@ from ringipam.cli import build_parser
 COMPLETIONS = {"bash": "bash-completion/completions/ringipam", "zsh": "zsh/vendor-completions/_ringipam"}
 PATHS = {"FILE": shtab.FILE, "PATH": shtab.FILE, "DIR": shtab.DIRECTORY}
 """How an argument is completed, by its name in the help."""
+SEE_ALSO = """\
+The manual begins at /usr/share/doc/ringipam/docs/index.md.
+If a message names a page, such as docs/tunnels.md, look for it in /usr/share/doc/ringipam.
+"""
 
 
 def generate(share: Path) -> None:
@@ -28,6 +32,7 @@ def generate(share: Path) -> None:
         page.description = command.description
         page.source = f"ringipam {VERSION}"
         page.manual = "ringipam manual"
+        page.add_section("see also", "=", SEE_ALSO)
         (pages / f"{page.prog}.1.gz").write_bytes(gzip.compress(str(page).encode(), mtime=0))
     _mark_paths(parser)
     for shell, path in COMPLETIONS.items():

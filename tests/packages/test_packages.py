@@ -35,6 +35,7 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(bool(LACKIN
 
 SETUP = "ringipam setup --yes --iprange 10.32.0.0/12"
 NETWORK = json.dumps({"cniVersion": "1.0.0", "name": "web", "type": "macvlan", "ipam": {"type": "ringipam"}})
+RELATIVE_LINK = re.compile(r"""(?:\]\(|src="|srcset=")([\w./-]+)[)#"]""")
 
 
 def build(*arguments: str | Path) -> list[Path]:
@@ -134,6 +135,22 @@ def test_the_package_has_each_compiled_module_for_every_python(package: Path) ->
 
     assert any("msgspec" in name for name in modules[0])
     assert all(one == modules[0] for one in modules)
+
+
+def test_the_package_has_the_manual_with_all_that_its_pages_link_to(package: Path, tmp_path: Path) -> None:
+    run("dpkg-deb", "--extract", package, tmp_path)
+    documents = tmp_path / "usr/share/doc/ringipam"
+    pages = list(documents.rglob("*.md"))
+    targets = {page.parent / link for page in pages for link in RELATIVE_LINK.findall(page.read_text())}
+
+    assert {page.relative_to(documents) for page in pages} >= {
+        page.relative_to(ROOT) for page in ROOT.glob("docs/**/*.md")
+    }
+    assert {".md", ".png"} <= {target.suffix for target in targets}
+    assert [target for target in targets if not target.exists()] == []
+    man_page = gzip.decompress((tmp_path / "usr/share/man/man1/ringipam.1.gz").read_bytes())
+    assert b"/usr/share/doc/ringipam/docs/index.md" in man_page
+    shutil.rmtree(tmp_path / "usr")
 
 
 @pytest.mark.feature("setup")
