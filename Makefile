@@ -7,31 +7,39 @@ STATE := $(CURDIR)/.state
 IPRANGE := 10.32.0.0/12
 FUZZ_SECONDS := 600
 ARCH :=
+CONSTRAINTS := .ci/constraints.txt
+UPGRADE :=
 
 .DEFAULT_GOAL := help
 .PHONY: help install env launch check test test-long lint types docs coverage bench campaign mutants explore fuzz soak report clean
-.PHONY: wheels deb image ansible
+.PHONY: wheels deb image ansible release constraints
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort
 
-# What a node needs. The install is editable, but it also compiles the CNI program, hence the C files.
-$(VENV)/.installed: pyproject.toml hatch_build.py $(wildcard ringipam/runtimes/cni/program/*.c)
+$(VENV)/bin/pip:
 	@echo "creating a virtual environment in $(VENV)"
 	@$(PYTHON) -m venv $(VENV)
+
+# The install is editable, but it also compiles the CNI program, hence the C files.
+INSTALLED_FROM := pyproject.toml hatch_build.py $(wildcard ringipam/runtimes/cni/program/*.c)
+
+# What a node needs, within the ranges that users get.
+$(VENV)/.installed: $(INSTALLED_FROM) | $(VENV)/bin/pip
 	@echo "installing ringipam and its dependencies (once, less than a minute)"
 	@$(PIP) --editable .
 	@touch $@
 
-$(VENV)/.installed-dev: $(VENV)/.installed
+# Tools have fixed versions, so that a new release of a linter breaks nothing.
+$(VENV)/.installed-dev: $(INSTALLED_FROM) $(CONSTRAINTS) | $(VENV)/bin/pip
 	@echo "installing what the tests and checks need (once, a few minutes)"
-	@$(PIP) --editable '.[dev]'
-	@touch $@
+	@$(PIP) -c $(CONSTRAINTS) --editable '.[dev]'
+	@touch $@ $(VENV)/.installed $(VENV)/.installed-packages
 
-$(VENV)/.installed-packages: $(VENV)/.installed
+$(VENV)/.installed-packages: $(INSTALLED_FROM) $(CONSTRAINTS) | $(VENV)/bin/pip
 	@echo "installing what builds packages (once)"
-	@$(PIP) --editable '.[packages]'
-	@touch $@
+	@$(PIP) -c $(CONSTRAINTS) --editable '.[packages]'
+	@touch $@ $(VENV)/.installed
 
 install: $(VENV)/.installed   ## install ringipam into .venv/
 
@@ -53,6 +61,15 @@ image: $(VENV)/.installed-packages   ## build the container image into dist/; ne
 
 ansible: $(VENV)/.installed-packages ## build the Ansible collection into dist/
 	@$(PY) -m packages ansible
+
+release: $(VENV)/.installed-packages ## build all files of a release into dist/, with SHA256SUMS; needs root
+	@$(PY) -m packages release
+
+# It installs uv without the constraints, as they may contradict pyproject.toml until they are written.
+constraints: | $(VENV)/bin/pip       ## write .ci/constraints.txt from pyproject.toml; UPGRADE=yes takes the newest versions
+	@$(PIP) uv
+	$(PY) -m uv pip compile --universal --no-header --no-annotate --quiet --all-extras --python-version 3.11 \
+		$(if $(UPGRADE),--upgrade) --output-file $(CONSTRAINTS) pyproject.toml
 
 # Three workers a core, as many tests mostly wait.
 PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --durations=20
@@ -109,7 +126,7 @@ explore: env     ## try every order of events in small worlds
 	$(PY) -m sim explore
 
 fuzz: env        ## run each fuzzing target for FUZZ_SECONDS; `make test` repeats what failed
-	$(PIP) --editable '.[dev,fuzz]'
+	$(PIP) -c $(CONSTRAINTS) --editable '.[dev,fuzz]'
 	$(PY) tests/fuzz/campaign.py $(FUZZ_SECONDS)
 
 soak: env        ## run three hosts for an hour with random kills and network cuts; needs root

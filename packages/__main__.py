@@ -1,4 +1,4 @@
-"""Builds wheels, the Debian package, the container image or the Ansible collection, and prints the files' paths."""
+"""Builds wheels, the Debian package, the image, the Ansible collection or a whole release, and prints the paths."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import os
 import sys
 from pathlib import Path
 
-from packages import collection, deb, image, system, wheels
+from packages import collection, deb, image, release, system, wheels
 from packages.tools import MACHINES, ROOT, BuildError, this_architecture
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m packages", description=__doc__)
-    parser.add_argument("kind", choices=("wheels", "deb", "image", "ansible"))
+    parser.add_argument("kind", choices=("wheels", "deb", "image", "ansible", "release"))
     parser.add_argument("--arch", choices=MACHINES, help="the architecture (wheels: all; otherwise this machine's)")
     parser.add_argument("--out", type=Path, default=ROOT / "dist", metavar="DIR", help="where the files go (dist)")
     parser.add_argument("--base", type=Path, metavar="DIR", help="image: a Debian 13 to copy (a new one)")
@@ -31,6 +31,10 @@ def main() -> int:
 
 
 def _build(kind: str, architecture: str | None, out: Path, base: Path | None, plugins: Path | None) -> list[Path]:
+    if kind == "release":
+        if architecture:
+            raise BuildError("a release has all architectures: leave out --arch")
+        return release.build(out, base, plugins)
     if kind == "image":
         system.require_root()
         if architecture not in (None, this_architecture()):
