@@ -58,14 +58,14 @@ MUTANTS = (
     ),
     Mutant(
         "version-not-raised",
-        "S19, weave #3632",
+        "S2, weave #3632",
         "A grant keeps the version: one version, two owners.",
         ("NoAddressPossessedTwice", "NobodyIsContested", "Convergence", "ConvergesInTime", "RingsJoinInAnyOrder"),
         (Edit(ring._with_new_version, "for segment in run) + 1", "for segment in run)"),),
     ),
     Mutant(
         "version-above-the-first-only",
-        "S19",
+        "S2",
         "A grant over several tokens is stamped above the first of them, not above the newest.",
         ("NoAddressPossessedTwice", "NobodyIsContested", "RingsJoinInAnyOrder"),
         (
