@@ -53,7 +53,8 @@ class Answers:
         if seen is None:
             return NoAnswer.LATER
         if question.name == self._domain:
-            records, exists = [record(SOA, self._start)] * (question.kind in (SOA, ANY)), True
+            records = [record(SOA, self._start)] if question.kind in (SOA, ANY) else []
+            exists = True
         else:
             name = question.name.removesuffix(self._ending)
             addresses = _shuffled(seen, name)
@@ -71,7 +72,7 @@ class Answers:
         if block is None:
             return NoAnswer.FORWARD
         name = seen.name(block.start) if seen is not None and block.size == 1 and is_exact else ""
-        if not name and not any(one.range.covers(block.range) for one in self.ranges):
+        if not name and not any(whole.range.covers(block.range) for whole in self.ranges):
             return NoAnswer.FORWARD
         if not name and (seen is None or not seen.is_complete):
             return NoAnswer.LATER

@@ -51,7 +51,11 @@ class Askers:
         return len(self._known)
 
     def forget(self, ranges: Sequence[Cidr]) -> None:
-        self._ranges, self._known, self._sights, self._servers, self._of_the_host = ranges, {}, {}, {}, {}
+        self._ranges = ranges
+        self._known = {}
+        self._sights = {}
+        self._servers = {}
+        self._of_the_host = {}
 
     def at(self, sender: str) -> Asker | None:
         """Return None for a stranger."""
@@ -61,8 +65,8 @@ class Askers:
 
     def _identified(self, address: int) -> Asker | None:
         is_managed = any(address in whole.range for whole in self._ranges)
-        beside = [one for one in self._interfaces() if address in one.network[0].range]
-        own = [one.address for one in beside]
+        beside = [interface for interface in self._interfaces() if address in interface.network[0].range]
+        own = [interface.address for interface in beside]
         is_this_host = to_address(address).is_loopback or address in own
         if not (is_this_host or is_managed or beside):
             return None
@@ -70,11 +74,11 @@ class Askers:
         is_host = is_this_host or (self._own.address in own and not is_managed)
         seen = self.lookups and self.lookups.seen_from(address, is_host=is_host)
         sight = self._sights.setdefault(seen, len(self._sights))
-        return Asker(address, is_this_host, tuple(one.device for one in beside), seen, sight)
+        return Asker(address, is_this_host, tuple(interface.device for interface in beside), seen, sight)
 
     def _interfaces(self) -> list[Interface]:
         with suppress(OSError):  # in a shortage
-            return [one.interface for one in self._table.read()]
+            return [present.interface for present in self._table.read()]
         return []
 
     # ── upstream servers ─────────────────────────────────────────────────────────────────────────
@@ -86,19 +90,19 @@ class Askers:
             else:
                 former = self._docker.former_servers() if self._is_of_docker(asker) else []
                 usual = self._chosen or former or self._read(as_host=False)
-                servers = [one for one in usual if one != self._own and one.address != asker.address]
+                servers = [server for server in usual if server != self._own and server.address != asker.address]
             self._servers[asker.address] = servers[:SERVERS_MAX]
         return self._servers[asker.address]
 
     def for_the_host(self) -> list[NameServer]:
-        own = {one.address for one in self._interfaces()}
-        return [one for one in self._chosen or self._read(as_host=True) if not one.is_local(own)]
+        own = {interface.address for interface in self._interfaces()}
+        return [server for server in self._chosen or self._read(as_host=True) if not server.is_local(own)]
 
     def only_local(self) -> list[NameServer]:
         """Return the host's servers if all of them run on this host, so that its own questions are refused."""
-        own = {one.address for one in self._interfaces()}
-        servers = [one for one in self._chosen or resolvers.of_the_host() if one != self._own]
-        return servers if all(one.is_local(own) for one in servers) else []
+        own = {interface.address for interface in self._interfaces()}
+        servers = [server for server in self._chosen or resolvers.of_the_host() if server != self._own]
+        return servers if all(server.is_local(own) for server in servers) else []
 
     def in_use(self) -> list[NameServer]:
         return self._chosen or [*self._docker.former_servers(), *resolvers.of_the_host(), *resolvers.for_containers()]
@@ -110,6 +114,6 @@ class Askers:
 
     def _is_of_docker(self, asker: Asker) -> bool:
         with suppress(OSError):  # the interface has gone
-            if any(DOCKER_BRIDGES.fullmatch(link_name(self._table.netlink, one)) for one in asker.devices):
+            if any(DOCKER_BRIDGES.fullmatch(link_name(self._table.netlink, device)) for device in asker.devices):
                 return True
         return self._docker.has(asker.address)

@@ -22,6 +22,7 @@ from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 
@@ -31,7 +32,7 @@ from ringipam.errors import NotFoundError, RequestError, RingIpamError
 from ringipam.features.dns import dockerd, resolvers
 from ringipam.features.dns.docker_networks import cut_off, networks_at
 from ringipam.features.dns.docker_note import NOTE, Note, read_note
-from ringipam.features.dns.docker_servers import Facts, choose
+from ringipam.features.dns.docker_servers import Choice, Facts, choose
 from ringipam.features.dns.dockerd import HOLDER, Settings, bridge_of, copy_of, read_settings
 from ringipam.features.dns.firewall import opening_rule
 from ringipam.features.dns.resolvers import PORT
@@ -61,70 +62,149 @@ FORMER = "ringipam.former-bip"
 """The label of the lease with the address that the bridge had before."""
 
 
+class _Block(NamedTuple):
+    """The block that the bridge is to have."""
+
+    is_in_file: bool
+    """Whether `bip` names it already."""
+    kept: Cidr | None
+    """None if a new block is needed."""
+    length: int
+
+
+class _Plan(NamedTuple):
+    """What `connect` is going to do."""
+
+    path: Path
+    before: Settings
+    after: Settings
+    """Its `bip` only describes a block that is not in the file yet."""
+    block: _Block
+    is_connected: bool
+    note: Note
+    choice: Choice
+    cut_off_networks: list[str]
+    warnings: list[str]
+
+
 def connect(options: Namespace) -> None:
     with _daemon(options, "connect-docker") as daemon:
         served = daemon.dns_names(limit=1, own=True)
         server, domain = _server(served)
         daemon.prime(options.timeout)
-        flags = dockerd.flags()
-        path = _path(flags)
-        before = read_settings(path)
-        block = bridge_of(before) if copy_of(path).exists() else None
-        if block is not None and not any(one.range.covers(block.range) for one in _ranges(daemon)):
-            block = None
-        leases = _leases(daemon)
-        is_leaving = bool(leases and not block)  # a `disconnect-docker` is unfinished
-        is_ours = block or (is_leaving and before.get("bip") == _unused_bip(_ranges(daemon), leases))
-        _check_free(path, before | {"bip": None} if is_ours else before, flags)
-        # An interrupted command, or a Docker that has not let go, has left a lease.
-        kept = block or next((lease.block for lease in leases), None)
-        if kept is not None and options.block not in (None, kept.prefix_len):
-            raise RequestError(f"Docker has {kept} already: to change that, first run `ringipam dns disconnect-docker`")
-        length = kept.prefix_len if kept else options.block or _usual_length(daemon)
-        others = [one for one in before.get("dns") or () if one != server]
-        is_connected = block is not None or (copy_of(path).exists() and server in (before.get("dns") or ()))
-        note = (read_note(path) if is_connected else None) or Note(str(path), others)
-        facts = _facts(served, server, note, others if is_connected else [])
-        if options.second_server is not None:
-            note.wants_second = None if options.second_server else False
-        choice = choose(facts, wants_second=options.second_server or note.wants_second)
-        known = {*choice.servers, *note.former, *note.copied, *(one.host for one in resolvers.of_the_host())}
-        note.former += [one for one in others if one not in known]  # the operator has added them since
-        warnings = choice.warnings + _lacking_names(served, daemon) + _hidden(note)
-        after = before | {
-            "bip": before["bip"] if block else f"(a new /{length} of the cluster)",
-            "dns": choice.servers,
-            "dns-search": _first(domain, before.get("dns-search") or resolvers.search_domains()),
-        }
-        if after != before and not options.dry_run:
-            require_yes(options, "change it")
-        if not options.json:
-            for text in warnings:
-                warn(f"warning: {text}")
-            print(choice.note, flush=True)
-        if after != before:
-            _confirm(options, path, before, after)
-        if not options.dry_run:
-            leased = _lease(daemon, options, length, kept)
-            after["bip"] = before["bip"] if block else f"{address_text(leased.start + 1)}/{leased.prefix_len}"
-            added = (one for key in LISTS for one in after[key] if one not in (before.get(key) or ()))
-            note.copied = sorted({*note.copied, *added})
-            note.networks = [*facts.networks] if choice.servers[1:] else []
-            _write_note(note)
-            if after != before:
-                _write(path, after, keeps_copy=not is_connected)
-    is_changed = after != before and not options.dry_run
-    step = (RESTART_LIVE if after.get("live-restore") else RESTART) if is_changed else None
-    state = f"wrote {path}" if is_changed else "nothing was changed"
-    result = {"file": str(path), "changed": is_changed, **{key: after[key] for key in KEYS}, "next": step}
-    result |= {"note": choice.note, "warnings": warnings}
-    print_answer(options, result, f"{state}: bip is {after['bip']}", *([f"next: {step}"] if step else []))
+        plan = _plan_connection(daemon, options, served, server, domain)
+        _confirm_plan(options, plan)
+        after = plan.after if options.dry_run else _carry_out(daemon, options, plan)
+    _print_connection(options, plan, after)
+
+
+def _plan_connection(daemon: Client, options: Namespace, served: NamesDict, server: str, domain: str) -> _Plan:
+    """Changes nothing. Raises RequestError if Docker cannot be connected."""
+    flags = dockerd.flags()
+    path = _path(flags)
+    before = read_settings(path)
+    block = _plan_block(daemon, options.block, path, before, flags)
+
+    listed = before.get("dns") or ()
+    others = [host for host in listed if host != server]
+    is_connected = block.is_in_file or (copy_of(path).exists() and server in listed)
+    note = read_note(path) if is_connected else None
+    if note is None:
+        note = Note(str(path), others)
+    facts = _facts(served, server, note, others if is_connected else [])
+    choice = _choose_servers(facts, note, others, options.second_server)
+
+    warnings = choice.warnings + _lacking_names(served, daemon) + _hidden(note)
+    after = before | {
+        "bip": before["bip"] if block.is_in_file else f"(a new /{block.length} of the cluster)",
+        "dns": choice.servers,
+        "dns-search": _first(domain, before.get("dns-search") or resolvers.search_domains()),
+    }
+    return _Plan(path, before, after, block, is_connected, note, choice, list(facts.networks), warnings)
+
+
+def _plan_block(
+    daemon: Client, wanted_length: int | None, path: Path, before: Settings, flags: dict[str, tuple[str, str]]
+) -> _Block:
+    """Raises RequestError if the operator has configured the bridge, or wants another length for its block."""
+    in_file = bridge_of(before) if copy_of(path).exists() else None
+    if in_file is not None and not any(cidr.range.covers(in_file.range) for cidr in _ranges(daemon)):
+        in_file = None
+    leases = _leases(daemon)
+    is_leaving = bool(leases and not in_file)  # a `disconnect-docker` is unfinished
+    is_ours = in_file or (is_leaving and before.get("bip") == _unused_bip(_ranges(daemon), leases))
+    of_the_operator = (before | {"bip": None}) if is_ours else before
+    _check_free(path, of_the_operator, flags)
+    # An interrupted command, or a Docker that has not let go, has left a lease.
+    kept = in_file or next((lease.block for lease in leases), None)
+    if kept is None:
+        return _Block(is_in_file=False, kept=None, length=wanted_length or _usual_length(daemon))
+    if wanted_length not in (None, kept.prefix_len):
+        raise RequestError(f"Docker has {kept} already: to change that, first run `ringipam dns disconnect-docker`")
+    return _Block(is_in_file=in_file is not None, kept=kept, length=kept.prefix_len)
+
+
+def _choose_servers(facts: Facts, note: Note, others: list[str], wants_second: bool | None) -> Choice:
+    """Choose Docker's name servers, and put the operator's wishes into `note`, which is not written yet."""
+    if wants_second is not None:
+        note.wants_second = None if wants_second else False
+    choice = choose(facts, wants_second=wants_second or note.wants_second)
+    known = {*choice.servers, *note.former, *note.copied, *(server.host for server in resolvers.of_the_host())}
+    note.former += [host for host in others if host not in known]  # the operator has added them since
+    return choice
+
+
+def _confirm_plan(options: Namespace, plan: _Plan) -> None:
+    """Show the warnings and the change, and ask the operator."""
+    changes_file = plan.after != plan.before
+    if changes_file and not options.dry_run:
+        require_yes(options, "change it")
+    if not options.json:
+        for text in plan.warnings:
+            warn(f"warning: {text}")
+        print(plan.choice.note, flush=True)
+    if changes_file:
+        _confirm(options, plan.path, plan.before, plan.after)
+
+
+def _carry_out(daemon: Client, options: Namespace, plan: _Plan) -> Settings:
+    """Lease the block, and only then write the note and Docker's file. Returns the settings in that file."""
+    leased = _lease(daemon, options, plan.block.length, plan.block.kept)
+    after = dict(plan.after)
+    if not plan.block.is_in_file:
+        after["bip"] = f"{address_text(leased.start + 1)}/{leased.prefix_len}"
+    note = plan.note
+    added = (value for key in LISTS for value in after[key] if value not in (plan.before.get(key) or ()))
+    note.copied = sorted({*note.copied, *added})
+    has_second_server = len(plan.choice.servers) > 1
+    note.networks = plan.cut_off_networks if has_second_server else []
+    _write_note(note)
+    if after != plan.before:
+        _write(plan.path, after, keeps_copy=not plan.is_connected)
+    return after
+
+
+def _print_connection(options: Namespace, plan: _Plan, after: Settings) -> None:
+    is_changed = after != plan.before and not options.dry_run
+    if is_changed:
+        step = _restart_step(after)
+        lines = [f"wrote {plan.path}: bip is {after['bip']}", f"next: {step}"]
+    else:
+        step = None
+        lines = [f"nothing was changed: bip is {after['bip']}"]
+    result = {"file": str(plan.path), "changed": is_changed, **{key: after[key] for key in KEYS}, "next": step}
+    result |= {"note": plan.choice.note, "warnings": plan.warnings}
+    print_answer(options, result, *lines)
+
+
+def _restart_step(settings: Settings) -> str:
+    return RESTART_LIVE if settings.get("live-restore") else RESTART
 
 
 def _facts(served: NamesDict, server: str, note: Note, listed: list[str]) -> Facts:
     """A daemon of release 0.4 tells neither of Docker's socket nor of local servers."""
     networks = networks_at(Path(served.get("docker_api") or Config.docker_api))
-    former = [one for one in note.former if one != server]
+    former = [host for host in note.former if host != server]
     only_local = served.get("only_local_servers", [])
     return Facts(server, former, listed, cut_off(networks or ()), opening_rule(server), only_local)
 
@@ -133,7 +213,9 @@ def _lacking_names(served: NamesDict, daemon: Client) -> list[str]:
     """Return why the containers will have no names, if they will not."""
     if (api := served.get("docker_api", "")) is None:
         return [dockerd.NO_API]
-    return [one for one in daemon.status()["warnings"] if api and one.startswith("DNS lacks") and api in one]
+    return [
+        warning for warning in daemon.status()["warnings"] if api and warning.startswith("DNS lacks") and api in warning
+    ]
 
 
 def _hidden(note: Note) -> list[str]:
@@ -157,9 +239,8 @@ def _check_free(path: Path, settings: Settings, flags: dict[str, tuple[str, str]
 
 def _lease(daemon: Client, options: Namespace, length: int, block: Cidr | None) -> Cidr:
     labels = {RETURNED_BY: "ringipam dns disconnect-docker"}
-    if (former := bridge_of({"bip": _bridge_address()})) and not any(
-        one.range.intersect(former.range) for one in _ranges(daemon)
-    ):
+    former = bridge_of({"bip": _bridge_address()})
+    if former and not any(cidr.range.intersect(former.range) for cidr in _ranges(daemon)):
         labels[FORMER] = _bridge_address()
     try:
         lease = daemon.allocate(HOLDER, str(block) if block else None, options.timeout, labels, block=length)
@@ -181,17 +262,21 @@ def _lease(daemon: Client, options: Namespace, length: int, block: Cidr | None) 
 def disconnect(options: Namespace) -> None:
     with _daemon(options, "disconnect-docker") as daemon:
         path = _path(dockerd.flags())
-        before, leases, copy = read_settings(path), _leases(daemon), copy_of(path)
+        before = read_settings(path)
+        leases = _leases(daemon)
+        copy = copy_of(path)
         if not leases and not copy.exists():
             raise NotFoundError("Docker's default bridge is not connected", already_done=True)
-        ours = [*(lease.block for lease in leases), *(_ranges(daemon) if copy.exists() else ())]
+        ours = [lease.block for lease in leases]
+        if copy.exists():
+            ours += _ranges(daemon)
         served = daemon.dns_names(limit=1, own=True)
         server = parse_endpoint(served["server"])[0] if served["server"] else DNS_ADDRESS
         domain = served["domain"] or Config.dns_domain
         after = _without_our_server(before, read_settings(copy), read_note(path), {server, domain})
         block = bridge_of(before)
         former = _unused_bip(ours, leases)
-        moves = block is None or any(one.range.intersect(block.range) for one in ours)
+        moves = block is None or any(cidr.range.intersect(block.range) for cidr in ours)
         if moves:
             after["bip"] = former
         elif before["bip"] == former == _bridge_address() and dockerd.running():
@@ -205,7 +290,10 @@ def disconnect(options: Namespace) -> None:
             released = [_release(daemon, lease, has_moved_now=moves) for lease in leases]
             _forget_connection(path)
     is_changed = after != before and not options.dry_run
-    steps = [f"wrote {path}"] * is_changed + [f"released {one}" for one in released]
+    steps = []
+    if is_changed:
+        steps.append(f"wrote {path}")
+    steps += [f"released {subnet}" for subnet in released]
     if is_changed and "bip" in after and after["bip"] == former:
         steps.append(KEEP_BIP)
     result = {"file": str(path), "changed": is_changed or bool(released), "released": released}
@@ -239,7 +327,7 @@ def restore_file(options: Namespace) -> None:
         _write(path, after, keeps_copy=False)
     _forget_connection(path)
     state = f"restored {path}" if is_changed else f"{path} is restored already"
-    step = RESTART_LIVE if after.get("live-restore") else RESTART  # Docker may not have read the file yet
+    step = _restart_step(after)  # Docker may not have read the file yet
     print_answer(options, result | {"next": step}, state, KEEP_BIP, f"next: {step}")
 
 
@@ -264,21 +352,24 @@ def _bridge_address() -> str:
     """Return the IPv4 address of Docker's bridge, as for `bip`; "" if it has none."""
     with suppress(OSError), Netlink() as netlink:
         device = index_of(netlink, "docker0")
-        for one in addresses(netlink):
-            if one.device == device and family_of(one.address) == 4:
-                return f"{address_text(one.address)}/{one.prefix_len}"
+        for interface in addresses(netlink):
+            if interface.device == device and family_of(interface.address) == 4:
+                return f"{address_text(interface.address)}/{interface.prefix_len}"
     return ""
 
 
 def _unused_bip(ours: list[Cidr], leases: list[Lease]) -> str:
-    """Return the bridge's former subnet, or one of Docker's usual ones, that neither the cluster nor another interface
-    has. Docker gives the former one to its next network, and would then not start with it."""
+    """Return the bridge's former subnet, or a usual subnet of Docker, that neither the cluster nor an interface has.
+
+    Docker gives the former subnet to its next network, and would then not start with it.
+    """
     with Netlink() as netlink:
-        there = [one.network[0] for one in addresses(netlink)]
+        there = [interface.network[0] for interface in addresses(netlink)]
     usual = (f"172.{number}.0.1/16" for number in range(17, 32))
-    for bip in (*(one.labels[FORMER] for one in leases if FORMER in one.labels), *usual):
+    for bip in (*(lease.labels[FORMER] for lease in leases if FORMER in lease.labels), *usual):
         block = enclosing(*parse_interface(bip)).range
-        if not any(one.range.intersect(block) for one in (ours if bip == _bridge_address() else (*ours, *there))):
+        taken = ours if bip == _bridge_address() else [*ours, *there]
+        if not any(cidr.range.intersect(block) for cidr in taken):
             return bip
     raise RequestError(
         "all usual subnets of Docker are in use: set bip to a free one yourself, and repeat this command"
@@ -292,10 +383,17 @@ def _without_our_server(settings: Settings, former: Settings, note: Note | None,
         ("dns", [server.host for server in resolvers.of_the_host()]),
         ("dns-search", resolvers.all_search_domains()),
     ):
-        earlier = [*(former.get(key) or ()), *(note.former if note and key == "dns" else ())]
+        earlier = list(former.get(key) or ())
+        if note and key == "dns":
+            earlier += note.former
         if ours.intersection(after.get(key) or ()):
-            copied = *ours, *(note.copied if note else ()), *(() if former.get(key) else of_the_host)
-            after[key] = list(dict.fromkeys([*earlier, *(entry for entry in after[key] if entry not in copied)]))
+            copied = set(ours)
+            if note:
+                copied.update(note.copied)
+            if not former.get(key):
+                copied.update(of_the_host)
+            added_since = [value for value in after[key] if value not in copied]
+            after[key] = list(dict.fromkeys(earlier + added_since))
             if not after[key] and key not in former:
                 del after[key]
     return after
@@ -304,7 +402,7 @@ def _without_our_server(settings: Settings, former: Settings, note: Note | None,
 def _release(daemon: Client, lease: Lease, *, has_moved_now: bool) -> str:
     """Release a block while the file names another one. A Docker that is starting may have read the old file."""
     with Netlink() as netlink:
-        is_up = any(one.address in lease.span for one in addresses(netlink))
+        is_up = any(interface.address in lease.span for interface in addresses(netlink))
     if is_up or (has_moved_now and dockerd.running()):
         step = "stop all containers, restart Docker, and" if is_up else "wait until Docker has started, and"
         raise RequestError(
@@ -349,13 +447,13 @@ def _server(found: NamesDict) -> tuple[str, str]:
 
 
 def _ranges(daemon: Client) -> list[Cidr]:
-    return [parse_cidr(one["range"]) for one in daemon.status()["ranges"]]
+    return [parse_cidr(shown["range"]) for shown in daemon.status()["ranges"]]
 
 
 def _usual_length(daemon: Client) -> int:
-    if not (ranges := [one for one in open_ranges(daemon.status()["ranges"]) if one.family == 4]):
+    if not (ranges := [cidr for cidr in open_ranges(daemon.status()["ranges"]) if cidr.family == 4]):
         raise RequestError("this host knows no IPv4 range, which the default bridge needs: see `ringipam status`")
-    return block_length(max(ranges, key=lambda one: one.size))
+    return block_length(max(ranges, key=lambda cidr: cidr.size))
 
 
 def _leases(daemon: Client) -> list[Lease]:
@@ -373,15 +471,16 @@ def _path(flags: dict[str, tuple[str, str]]) -> Path:
 
 
 def _first(ours: str, others: list[str]) -> list[str]:
-    return list(dict.fromkeys([ours, *(one for one in others if one != ".")]))  # "." means no search domain
+    return list(dict.fromkeys([ours, *(domain for domain in others if domain != ".")]))  # "." means no search domain
 
 
 def _confirm(options: Namespace, path: Path, before: Settings, after: Settings) -> None:
     lines = [f"the change of {path}:"]
-    for key in (key for key in KEYS if before.get(key) != after.get(key)):
-        lines += [
-            f'  {sign} "{key}": {json.dumps(one[key])}' for sign, one in (("-", before), ("+", after)) if key in one
-        ]
+    for key in KEYS:
+        if before.get(key) != after.get(key):
+            for sign, settings in ("-", before), ("+", after):
+                if key in settings:
+                    lines.append(f'  {sign} "{key}": {json.dumps(settings[key])}')
     if not (options.json and (options.yes or options.dry_run)):
         print("\n".join(lines), file=sys.stderr if options.json else sys.stdout, flush=True)
     if not options.dry_run:

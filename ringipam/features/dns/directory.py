@@ -141,20 +141,26 @@ class Directory(Part):
 
     def addresses(self, name: str, sight: Sight = PLAIN) -> set[int]:
         """Unhealthy containers count only if there are no others: a wrong health check must not end a service."""
-        networks, (short, _, last) = self._networks(self.shared), name.rpartition(".")
+        networks = self._networks(self.shared)
+        short, _, last = name.rpartition(".")
         found = {entry for entry in self._by_name.get(name, ()) if self._is_found(entry, sight)}
-        for entry in self._by_name.get(short, ()) if networks else ():
-            if (network := networks.of(entry[1].address)).lower() == last and sight.finds_in(network):
-                found.add(entry)
+        if networks:
+            for peer, record in self._by_name.get(short, ()):
+                network = networks.of(record.address)
+                if network.lower() == last and sight.finds_in(network):
+                    found.add((peer, record))
         records = self._current(found)
         healthy = {record.address for record in records if not record.is_unhealthy}
         return healthy or {record.address for record in records}
 
     def names(self, address: int, sight: Sight = PLAIN) -> list[str]:
         """A host name comes first, and aliases come last. Only a host name is published with a final dot."""
-        entries, network = self._by_address.get(address, set()), self._networks(self.shared).of(address)
+        entries = self._by_address.get(address, set())
+        network = self._networks(self.shared).of(address)
         ending = f".{network.lower()}" if sight.is_host and network else ""
-        records = self._current(entries if ending else {entry for entry in entries if self._is_found(entry, sight)})
+        if not ending:
+            entries = {entry for entry in entries if self._is_found(entry, sight)}
+        records = self._current(entries)
         records.sort(key=lambda record: (not record.name.endswith("."), record.is_alias, record.name))
         return [name for record in records if (name := self._in_domain(self._relative(record) + ending))]
 
@@ -166,7 +172,8 @@ class Directory(Part):
             return True
         short, _, last = name.rpartition(".")
         if not short:
-            return any(one.lower() == last and sight.finds_in(one) for one in self._networks(self.shared).subnets)
+            networks = self._networks(self.shared).subnets
+            return any(network.lower() == last and sight.finds_in(network) for network in networks)
         return any(self.addresses(f"{longer}.{last}", sight) for longer in self._below.get(short, ()))
 
     def _is_found(self, entry: Entry, sight: Sight) -> bool:
@@ -193,13 +200,13 @@ class Directory(Part):
             return
         self._read_register()
         sought = verb.text.lower().removesuffix(".").removesuffix(f".{self._serving.domain}")
+        own = self.me, LASTING
         if verb.address is None:
-            tables = [(peer, one) for peer, one in self._tables.items() if not verb.own or peer in (self.me, LASTING)]
+            tables = [(peer, table) for peer, table in self._tables.items() if not verb.own or peer in own]
             entries = [(peer, record) for peer, table in tables for record in table.records if sought in record.name]
         else:
-            entries = [
-                one for one in self._by_address.get(verb.address, ()) if not verb.own or one[0] in (self.me, LASTING)
-            ]
+            at_address = self._by_address.get(verb.address, ())
+            entries = [(peer, record) for peer, record in at_address if not verb.own or peer in own]
         found = {
             (name, record.address, peer, not record.is_unhealthy)
             for peer, record in entries
@@ -334,11 +341,14 @@ class Directory(Part):
     def _add_page(self, peer: str, table: _Table, page: NamesPage) -> None:
         """Pages may come in any order, and from several answers, as long as they are of one version."""
         same = page.nonce, page.version
-        table.pages = {at: one for at, one in table.pages.items() if (one.nonce, one.version) == same}
+        table.pages = {number: kept for number, kept in table.pages.items() if (kept.nonce, kept.version) == same}
         table.pages[page.page] = page
         if len(table.pages) >= page.pages:
-            self._replace(peer, {record for one in table.pages.values() for record in one.records})
-            table.nonce, table.version, table.pages, table.unanswered = page.nonce, page.version, {}, 0
+            self._replace(peer, {record for arrived in table.pages.values() for record in arrived.records})
+            table.nonce = page.nonce
+            table.version = page.version
+            table.pages = {}
+            table.unanswered = 0
             self._note_complete()
 
     def _replace(self, peer: str, records: set[Record]) -> None:

@@ -36,9 +36,9 @@ class Network(msgspec.Struct, rename="pascal"):
     @property
     def subnets(self) -> list[Cidr]:
         found = []
-        for one in self.ipam.config or ():
+        for config in self.ipam.config or ():
             with suppress(RequestError):
-                found.append(enclosing(*parse_interface(one.subnet)))
+                found.append(enclosing(*parse_interface(config.subnet)))
         return found
 
 
@@ -57,7 +57,9 @@ def networks_at(api: Path) -> list[Network] | None:
 def cut_off(networks: Iterable[Network]) -> dict[str, str]:
     """Return the name of each such network, with the reason. An internal network asks no server anyway."""
     found = {}
-    for network in (one for one in networks if not one.internal):
+    for network in networks:
+        if network.internal:
+            continue
         if network.driver in ON_A_PARENT:
             found[network.name] = f"uses {network.driver}"
         elif {subnet.family for subnet in network.subnets} == {6}:

@@ -47,7 +47,7 @@ def choose(facts: Facts, *, wants_second: bool | None) -> Choice:
         others += facts.listed
         if wants_second or facts.networks or facts.opening_rule:
             others = others or [*facts.former] or _of_the_host(facts.server, 4)[:2]
-        if "has only IPv6" in facts.networks.values() and not any(":" in one for one in others):
+        if "has only IPv6" in facts.networks.values() and not any(":" in host for host in others):
             others += _of_the_host(facts.server, 6)[:1]
         if facts.only_local and not others:
             others += facts.former or facts.only_local[:1]
@@ -68,7 +68,7 @@ def warnings(facts: Facts, *, has_second: bool) -> list[str]:
             "this host has only a local name server, so containers with --network host find no outside name: start them"
             f" with `--dns {facts.only_local[0]}`"
         )
-    elif facts.former and not {*facts.former} <= {one.host for one in resolvers.of_the_host()}:
+    elif facts.former and not {*facts.former} <= {server.host for server in resolvers.of_the_host()}:
         found.append(
             "containers with --network host will get the answers of this host's name servers, and not those of"
             f" {facts.former[0]}: start them with `--dns {facts.former[0]}`"
@@ -78,5 +78,5 @@ def warnings(facts: Facts, *, has_second: bool) -> list[str]:
 
 def _of_the_host(ours: str, family: int) -> list[str]:
     """Return the name servers of this host that containers can reach."""
-    servers = (one for one in resolvers.of_the_host() if not one.is_local(()) and "%" not in one.host)
-    return [one.host for one in servers if family_of(one.address) == family and one.host != ours]
+    servers = (server for server in resolvers.of_the_host() if not server.is_local(()) and "%" not in server.host)
+    return [server.host for server in servers if family_of(server.address) == family and server.host != ours]

@@ -31,7 +31,7 @@ class DockerWatch:
 
     def former_servers(self) -> list[NameServer]:
         own = self._host.config.dns_endpoint[0]
-        return name_servers(one for one in (read_note() or Note()).former if one != own)
+        return name_servers(host for host in (read_note() or Note()).former if host != own)
 
     def has(self, address: int) -> bool:
         """Whether the address is in a network of Docker, as far as its API has told."""
@@ -70,7 +70,7 @@ class DockerWatch:
 
     async def _check_lease(self, block: Cidr | None) -> None:
         node, is_lost = self._host.node, False
-        if block and any(one.range.intersect(block.range) for one in node.ranges):
+        if block and any(whole.range.intersect(block.range) for whole in node.ranges):
             leases = (await answer_to(node, Leases(HOLDER, own=True))).leases
             is_lost = all(lease.block != block for lease in leases)
         self._unleased = block if is_lost else None

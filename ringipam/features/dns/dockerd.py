@@ -72,7 +72,8 @@ def flags() -> dict[str, tuple[str, str]]:
     """Return each flag with which Docker runs or will be started, with its value and where it is set."""
     texts = [("the command line of dockerd", line) for line in running()]
     units = [directory / "docker.service" for directory in UNITS]
-    for path in (*OPTION_FILES, *units, *(one for unit in units for one in Path(f"{unit}.d").glob("*.conf"))):
+    drop_ins = [path for unit in units for path in Path(f"{unit}.d").glob("*.conf")]
+    for path in (*OPTION_FILES, *units, *drop_ins):
         with suppress(OSError):
             lines = path.read_text(errors="replace").splitlines()
             texts += [(str(path), line) for line in lines if not line.lstrip().startswith(("#", ";"))]

@@ -29,7 +29,9 @@ def opening_rule(server: str) -> str:
         if re.search(OF_IPTABLES, rules, re.MULTILINE) and not _is_open(rules, server):
             if "-A INPUT -j ufw-" in rules:
                 return f"ufw allow to {server} port 53"
-            return "; ".join(f"{program} -I INPUT -d {server} -p {one} --dport 53 -j ACCEPT" for one in ("udp", "tcp"))
+            return "; ".join(
+                f"{program} -I INPUT -d {server} -p {protocol} --dport 53 -j ACCEPT" for protocol in ("udp", "tcp")
+            )
     for family, table, rules in TABLE.findall(_rules("nft", "--terse", "list", "ruleset")):
         # firewalld accepts all that comes from the zone of Docker's bridges.
         if table.startswith("ringipam") or "chain filter_IN_docker" in rules:

@@ -54,7 +54,7 @@ async def _serving(host: Host) -> AsyncIterator[None]:
             domain,
             format_endpoint(address, port),
             None if config.docker_api == NONE else str(config.docker_api.absolute()),
-            lambda: [one.host for one in askers.only_local()],
+            lambda: [local.host for local in askers.only_local()],
         )
         new_peer = node.watch(attrgetter("state"))
 

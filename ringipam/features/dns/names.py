@@ -20,7 +20,8 @@ LABEL = "dns"
 
 def valid(names: Iterable[str]) -> set[str]:
     """Return in lower case those that DNS can carry."""
-    return {name for name in (one.lower() for one in names if one.isascii()) if is_dns_name(name.removesuffix("."))}
+    lowered = (name.lower() for name in names if name.isascii())
+    return {name for name in lowered if is_dns_name(name.removesuffix("."))}
 
 
 def labelled(lease: Lease) -> list[str]:

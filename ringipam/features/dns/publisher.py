@@ -82,10 +82,13 @@ class Publisher(Part):
 
     def together_with(self, address: int) -> set[int]:
         """Return all addresses of the container of this host that has an address. Leases tell those of CNI."""
-        lease, endpoint = self.leases.at(address), self._containers.get(address)
-        is_one = lease is not None and lease.via == "cni" and lease.class_ == CONTAINER
-        same = self.leases.of(lease.id) if lease is not None and is_one else ()
-        return {address, *(endpoint.together if endpoint else ()), *(one.at for one in same)}
+        addresses = {address}
+        if endpoint := self._containers.get(address):
+            addresses.update(endpoint.together)
+        lease = self.leases.at(address)
+        if lease is not None and lease.via == "cni" and lease.class_ == CONTAINER:
+            addresses.update(sibling.at for sibling in self.leases.of(lease.id))
+        return addresses
 
     # ── other hosts ──────────────────────────────────────────────────────────────────────────────
 
@@ -103,7 +106,7 @@ class Publisher(Part):
         self._held.pop(asker, None)
         missed = self._version - message.version
         if message.nonce != self._nonce or not 0 <= missed <= len(self._changes):
-            records = [record for its in self._table.values() for record in sorted(its)]
+            records = [record for of_address in self._table.values() for record in sorted(of_address)]
             parts = list(pages(records, PAGE)) or [()]
             for number, part in enumerate(parts):
                 self._send(asker, NamesPage(self._nonce, self._version, number, len(parts), part))
@@ -132,16 +135,21 @@ class Publisher(Part):
         self._update()
         self.leases.on_change.add(self._lease_changed)
         self._expiring.after(WANTED_MS)
-        self._held_until_ms = (
-            self.effects.now + ENGINES_MS if self._waiting.open else self.settings.started_ms + START_MS
-        )
+        if self._waiting.open:
+            self._held_until_ms = self.effects.now + ENGINES_MS
+        else:
+            self._held_until_ms = self.settings.started_ms + START_MS
         self._waiting.answer_all(None)
 
     def _expire(self) -> None:
         self._wanted_until_ms = {peer: ms for peer, ms in self._wanted_until_ms.items() if ms > self.effects.now}
         if not self._wanted_until_ms:
             self.leases.on_change.discard(self._lease_changed)
-            self._nonce, self._table, self._records, self._stale, self._left_out = 0, {}, 0, {}, {}
+            self._nonce = 0
+            self._table = {}
+            self._records = 0
+            self._stale = {}
+            self._left_out = {}
             self._changes.clear()
             self._containers, self._held = {}, {}
             self._expiring.stop()
@@ -186,7 +194,10 @@ class Publisher(Part):
         for address in self._stale:
             if before[address] or not self._names_at(address):
                 self._enter(address)
-        while self._left_out and self._enter(address := next(iter(self._left_out))):
+        while self._left_out:
+            address = next(iter(self._left_out))
+            if not self._enter(address):
+                break
             before.setdefault(address, set())
         self._stale = {}
         now = {address: self._table.get(address, set()) for address in before}
@@ -207,7 +218,8 @@ class Publisher(Part):
         return True
 
     def _names_at(self, address: int) -> set[Record]:
-        lease, endpoint = self.leases.covering(address), self._containers.get(address, Endpoint(frozenset()))
+        lease = self.leases.covering(address)
+        endpoint = self._containers.get(address, Endpoint(frozenset()))
         # Only a network leads from other hosts into an internal network of Docker.
         if lease is None or (endpoint.is_internal and not self._networks(self.shared).of(address)):
             return set()
@@ -225,7 +237,9 @@ class Publisher(Part):
             self._waiting.answer(request, None)
 
     def _name_containers(self, request: int, verb: NameContainers) -> None:
-        before, self._containers, self._held_until_ms = self._containers, verb.endpoints, 0
+        before = self._containers
+        self._containers = verb.endpoints
+        self._held_until_ms = 0
         if self._nonce:
             self._stale |= {at: None for at in (*before, *verb.endpoints) if before.get(at) != verb.endpoints.get(at)}
             self._push_soon()

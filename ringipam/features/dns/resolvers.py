@@ -53,17 +53,23 @@ def name_servers(texts: Iterable[str]) -> list[NameServer]:
 
 def of_the_host() -> list[NameServer]:
     """Return the host's servers, with those behind systemd-resolved in the place of its stubs."""
-    return name_servers(
-        host for one in _listed(RESOLV_CONF) for host in (_listed(RESOLVED) if one in (STUB, PROXY) else [one])
-    )
+    hosts = []
+    for host in _listed(RESOLV_CONF):
+        if host in (STUB, PROXY):
+            hosts += _listed(RESOLVED)
+        else:
+            hosts.append(host)
+    return name_servers(hosts)
 
 
 def for_containers() -> list[NameServer]:
     """Like `of_the_host`, but with the proxy of systemd-resolved, which knows the server for each domain."""
     listed = _listed(RESOLV_CONF)
     if STUB in listed and _has_proxy():
-        return name_servers(PROXY if one == STUB else one for one in listed)
-    return (STUB in listed and of_the_host()) or name_servers(listed)
+        return name_servers(PROXY if host == STUB else host for host in listed)
+    if STUB in listed and (servers := of_the_host()):
+        return servers
+    return name_servers(listed)
 
 
 def search_domains() -> list[str]:

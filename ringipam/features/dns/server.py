@@ -60,7 +60,9 @@ class Server:
     ) -> None:
         self.upstream = Upstream(askers.in_use)
         self._answers = Answers(domain)
-        self._askers, self._precedence, self._ranges = askers, precedence, ranges
+        self._askers = askers
+        self._precedence = precedence
+        self._ranges = ranges
         self._cache: dict[tuple[bytes, bool, int], Reply | NoAnswer] = {}
         """A query without its id, whether it came over TCP, and its asker's sight → the answer."""
         self._expires_s = 0.0

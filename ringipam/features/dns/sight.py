@@ -24,7 +24,7 @@ class Sight(NamedTuple):
     def of(cls, addresses: Collection[int], networks: Networks, is_managed: Callable[[int], bool]) -> Sight:
         """Return what a container with these addresses finds."""
         outside = [address for address in addresses if not networks.of(address)]
-        own = frozenset(filter(None, map(networks.of, addresses)))
+        own = frozenset(network for address in addresses if (network := networks.of(address)))
         return cls(own, bool(outside), any(map(is_managed, outside)))
 
     def finds(self, network: str, *, is_alias: bool, is_lasting: bool) -> bool:

@@ -37,11 +37,13 @@ def listening(
     """Yield the sockets for UDP and TCP. Only the daemon shares them with its service manager. Raises RequestError."""
     address, kept = parse_address(host), {}
     with ExitStack() as stack:
-        for one in map(stack.enter_context, take_sockets(KEPT_AS) if is_service else ()):
-            if one.getsockname()[:2] == (host, port):
-                kept[one.type] = one
-            else:
-                one.close()
+        if is_service:
+            for inherited in take_sockets(KEPT_AS):
+                stack.enter_context(inherited)
+                if inherited.getsockname()[:2] == (host, port):
+                    kept[inherited.type] = inherited
+                else:
+                    inherited.close()
         try:
             udp, tcp = (
                 kept.get(kind) or _bound(stack, host, port, kind) for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)
@@ -50,7 +52,7 @@ def listening(
             tcp.setblocking(False)
             tcp.listen(BACKLOG)
             _make_room(udp)
-            if address in ADDED and all(one.interface.address != address for one in table.read()):
+            if address in ADDED and all(present.interface.address != address for present in table.read()):
                 put_on_loopback(table.netlink, address)
         except OSError as error:
             advice = {

@@ -39,7 +39,8 @@ def routes(domain: str, address: str) -> list[Route]:
 
 
 async def _change(domain: str, is_added: bool, asker: Asker, arguments: Arguments) -> Response:
-    path, form = arguments.path, parse_qs(f"{arguments.body.decode(errors='replace')}&{arguments.query}")
+    path = arguments.path
+    form = parse_qs(f"{arguments.body.decode(errors='replace')}&{arguments.query}")
     holder = check_id(path["id"]) if "id" in path else None
     address = parse_address(path["ip"]) if "ip" in path else None
     fqdn, name = form.get("fqdn", [""])[0], ""

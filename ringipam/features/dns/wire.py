@@ -9,13 +9,44 @@ from typing import NamedTuple
 from ringipam.model.address import IPV4, family_of
 
 TTL_S = 1
-HEADER_BYTES, NAME_BYTES_MAX, LABEL_BYTES_MAX, QUERY_BYTES_MAX = 12, 255, 63, 1_024
-PLAIN_BYTES, EDNS_BYTES, TCP_BYTES = 512, 1_232, 65_535
-"""The largest answers. With EDNS, that is what passes every IPv6 path in one packet."""
-A, NS, SOA, PTR, AAAA, OPT, ANY = 1, 2, 6, 12, 28, 41, 255
+
+HEADER_BYTES = 12
+NAME_BYTES_MAX = 255
+LABEL_BYTES_MAX = 63
+QUERY_BYTES_MAX = 1_024
+
+# The largest answers. With EDNS, that is what passes every IPv6 path in one packet.
+PLAIN_BYTES = 512
+EDNS_BYTES = 1_232
+TCP_BYTES = 65_535
+
+# The kinds of records.
+A = 1
+NS = 2
+SOA = 6
+PTR = 12
+AAAA = 28
+OPT = 41
+ANY = 255
+
 IN = 1
-NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED, BADVERS = 0, 1, 2, 3, 4, 5, 16
-QR, OPCODE, AA, TC, RD, RA = 0x8000, 0x7800, 0x0400, 0x0200, 0x0100, 0x0080
+
+# The codes of answers.
+NOERROR = 0
+FORMERR = 1
+SERVFAIL = 2
+NXDOMAIN = 3
+NOTIMP = 4
+REFUSED = 5
+BADVERS = 16
+
+# The bits of the flags.
+QR = 0x8000
+OPCODE = 0x7800
+AA = 0x0400
+TC = 0x0200
+RD = 0x0100
+RA = 0x0080
 CODE = 0x000F
 
 HEADER = struct.Struct("!5H")
@@ -53,14 +84,21 @@ class Reply:
     def __init__(
         self, question: Question, code: int, records: list[bytes], authority: bytes = b"", *, over_tcp: bool = False
     ) -> None:
-        self._tail = authority + (EDNS.pack(0, OPT, EDNS_BYTES, code >> 4, 0, 0, 0) if question.edns_bytes else b"")
-        self._records, self._first, self._fit = records, 0, len(records)
+        self._tail = authority
+        if question.edns_bytes:
+            self._tail += EDNS.pack(0, OPT, EDNS_BYTES, code >> 4, 0, 0, 0)
+        self._records = records
+        self._first = 0
+        self._fit = len(records)
         if records:  # a truncated answer keeps those that fit, as some clients know no TCP
-            size = TCP_BYTES if over_tcp else question.edns_bytes or PLAIN_BYTES
+            size = TCP_BYTES if over_tcp else (question.edns_bytes or PLAIN_BYTES)
             room = size - HEADER_BYTES - len(question.section) - len(self._tail)
             self._fit = min(len(records), room // max(map(len, records)))
         flags = QR | RA | (question.flags & RD) | (code & CODE)
-        flags |= AA * (code in (NOERROR, NXDOMAIN)) | TC * (self._fit < len(records))
+        if code in (NOERROR, NXDOMAIN):
+            flags |= AA
+        if self._fit < len(records):
+            flags |= TC
         self._head = HEADER.pack(flags, 1, self._fit, bool(authority), bool(question.edns_bytes)) + question.section
 
     def to(self, query: bytes) -> bytes:
@@ -78,18 +116,25 @@ def is_query(packet: bytes) -> bool:
 def read_question(query: bytes) -> Question | None:
     """Return None unless the query has exactly one question that can be read."""
     flags, questions, answers, authorities, additions = HEADER.unpack_from(query, 2)
-    text, labels, at = query.lower().decode("latin-1"), [], HEADER_BYTES
+    text = query.lower().decode("latin-1")
+    labels = []
+    at = HEADER_BYTES
     try:
         while size := query[at]:
             if size > LABEL_BYTES_MAX:  # a pointer, but there is no earlier name
                 return None
-            labels.append(text[at + 1 : (at := at + size + 1)].replace(".", "\\046"))
+            start = at + 1
+            at = start + size
+            labels.append(text[start:at].replace(".", "\\046"))
         kind, class_ = QUESTION.unpack_from(query, at + 1)
-        end, edns_bytes, version = at + 1 + QUESTION.size, 0, 0
+        end = at + 1 + QUESTION.size
+        edns_bytes = 0
+        version = 0
         if additions and not (answers or authorities):
             owner, its_kind, payload, _, its_version, _, _ = EDNS.unpack_from(query, end)
             if not owner and its_kind == OPT:
-                edns_bytes, version = min(max(payload, PLAIN_BYTES), EDNS_BYTES), its_version
+                edns_bytes = min(max(payload, PLAIN_BYTES), EDNS_BYTES)
+                version = its_version
     except (IndexError, struct.error):
         return None
     if questions != 1 or at - HEADER_BYTES >= NAME_BYTES_MAX:
@@ -161,11 +206,14 @@ def record(kind: int, data: bytes, skipped: int = 0) -> bytes:
 
 def address_records(addresses: list[int], kind: int) -> list[bytes]:
     """Return the records of those addresses that a question of this kind asks for."""
-    return [
-        record(A, (address - IPV4).to_bytes(4)) if its == A else record(AAAA, address.to_bytes(16))
-        for address in addresses
-        if kind in (its := A if family_of(address) == 4 else AAAA, ANY)
-    ]
+    records = []
+    for address in addresses:
+        if family_of(address) == 4:
+            if kind in (A, ANY):
+                records.append(record(A, (address - IPV4).to_bytes(4)))
+        elif kind in (AAAA, ANY):
+            records.append(record(AAAA, address.to_bytes(16)))
+    return records
 
 
 def start_of_authority(domain: bytes) -> bytes:
