@@ -35,7 +35,7 @@ class Bridges:
         return bool(self._bridges)
 
     def follow(self, wanted: Networks) -> None:
-        subnets = {subnet for its in wanted.subnets.values() for subnet in its if subnet.family == 4}
+        subnets = {subnet for of_network in wanted.subnets.values() for subnet in of_network if subnet.family == 4}
         if subnets != self._subnets:
             self._subnets = subnets
             self._waiting.cancel()

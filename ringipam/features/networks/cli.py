@@ -50,21 +50,25 @@ def _create(options: Namespace) -> None:
         daemon.prime()
     progress.waits_for("the other hosts")
     done = daemon.create_network(options.name, options.size, options.subnet)
-    name, subnets = done["network"]["name"], " and ".join(done["network"]["subnets"])
-    pool, *_ = *done["network"]["pools"], name
+    network = done["network"]
+    name = network["name"]
+    subnets = " and ".join(network["subnets"])
+    pool = network["pools"][0] if network["pools"] else name
+    if done["changed"]:
+        state = f"created the network {name} with {subnets}"
+    else:
+        state = f"the network {name} exists, with {subnets}"
     print_answer(
         options,
         done,
-        f"created the network {name} with {subnets}"
-        if done["changed"]
-        else f"the network {name} exists, with {subnets}",
+        state,
         "to join it, on each host:",
         f"  Docker  docker network create --ipam-driver ringipam --ipam-opt pool={pool} {name}",
         f"  Podman  ringipam podman create {name} --pool {pool}",
         f'  CNI     write "pool": "{pool}" into "ipam"',
     )
     if not options.json:
-        left_out = (f"{one['host']} is left out: {one['reason']}" for one in daemon.networks()["left_out"])
+        left_out = (f"{host['host']} is left out: {host['reason']}" for host in daemon.networks()["left_out"])
         for text in (*done["warnings"], *left_out):
             warn(f"warning: {text}")
 
@@ -74,10 +78,12 @@ def _list(options: Namespace) -> None:
     if options.json:
         print_json(found)
         return
-    rows = [(one["name"], " ".join(one["subnets"]), " ".join(one["pools"])) for one in found["networks"]]
+    rows = [
+        (network["name"], " ".join(network["subnets"]), " ".join(network["pools"])) for network in found["networks"]
+    ]
     print_rows(("NETWORK", "SUBNETS", "POOLS"), rows, "no networks: `ringipam network create NAME` makes one")
-    for one in found["left_out"]:
-        print(f"{one['host']} is left out: {one['reason']}")
+    for host in found["left_out"]:
+        print(f"{host['host']} is left out: {host['reason']}")
 
 
 def _remove(options: Namespace) -> None:
@@ -92,5 +98,6 @@ def _remove(options: Namespace) -> None:
             progress.waits_for("the release of Docker's gateways")
             time.sleep(PAUSE_S)
     print_answer(options, done, f"removed the network {done['network']['name']}")
-    for text in () if options.json else done["warnings"]:
-        warn(f"warning: {text}")
+    if not options.json:
+        for text in done["warnings"]:
+            warn(f"warning: {text}")

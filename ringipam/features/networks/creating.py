@@ -56,7 +56,9 @@ class _Search:
 class Creating(Part):
     def __init__(self, peer: Peer, networks: CurrentNetworks) -> None:
         super().__init__(peer.state)
-        self._receipts, self._surveys, self._names = peer.receipts, peer.surveys, peer.state.address_names
+        self._receipts = peer.receipts
+        self._surveys = peer.surveys
+        self._names = peer.state.address_names
         peer.receipts.kinds.add(POOL_PREFIX)
         self._networks = networks
         self._create_once_learned = OnceLearned(peer.state, self._create)
@@ -112,10 +114,12 @@ class Creating(Part):
             taken.add(address, address + 1)
         if self.settings.subnet is not None and self.settings.subnet not in self.ranges.all:
             taken.add(*self.settings.subnet.range)
-        begun = [pool.subnet] if (pool := self.pools.all.get(verb.name)) and _fits(pool.subnet, verb) else []
-        for subnet in chain(begun, self._candidates(verb)) if len(tried) < SURVEYS_MAX else ():
-            if subnet not in tried and taken.first(*subnet.range) is None:
-                return subnet
+        pool = self.pools.all.get(verb.name)
+        begun = [pool.subnet] if pool and _fits(pool.subnet, verb) else []
+        if len(tried) < SURVEYS_MAX:
+            for subnet in chain(begun, self._candidates(verb)):
+                if subnet not in tried and taken.first(*subnet.range) is None:
+                    return subnet
         raise NoSpaceError("no empty subnet of that size was found: give a smaller one with --size, or add a range")
 
     def _candidates(self, verb: CreateNetwork) -> Iterator[Cidr]:
@@ -213,8 +217,8 @@ class Creating(Part):
 
     def _answer(self, name: str, answer: ChangedNetworkReport | RingIpamError) -> None:
         del self._searches[name]
-        for request, its in self._waiting.items():
-            if its == name:
+        for request, awaited in self._waiting.items():
+            if awaited == name:
                 self._waiting.answer(request, answer)
 
 

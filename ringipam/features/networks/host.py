@@ -123,8 +123,12 @@ class FilterKeeper:
                         changes = stack.enter_context(Changes(nftables.RULES, nftables.NETLINK_NETFILTER))
                         continue
                 await trio.sleep(PAUSE_S)
-                with self._core.until_changed(inf if is_done else trio.current_time() + RETRY_S):
-                    await (trio.lowlevel.wait_readable(changes) if changes and self._written else trio.sleep_forever())
+                deadline = inf if is_done else (trio.current_time() + RETRY_S)
+                with self._core.until_changed(deadline):
+                    if changes and self._written:
+                        await trio.lowlevel.wait_readable(changes)
+                    else:
+                        await trio.sleep_forever()
 
     async def _look(self) -> bool:
         """Returns whether the filter is as it should be."""
@@ -145,7 +149,9 @@ class FilterKeeper:
             self._former_hosts = set()
         hosts = set(self._former_hosts)
         for address, next_hops, in_tunnel in found.hosts:
-            hosts.update(in_tunnel, () if routing.is_tunnelled else (*routing.addresses.get(address, ()), *next_hops))
+            hosts.update(in_tunnel)
+            if not routing.is_tunnelled:
+                hosts.update(routing.addresses.get(address, ()), next_hops)
         others = [*(part.range for part in routing.unrouted), *to_ranges(found.virtual)]
         all_hosts = hosts.union(found.underlay, *routing.addresses.values())
         return Filter(found.networks, found.ranges, others, hosts, routing.uplinks, all_hosts)
@@ -187,12 +193,18 @@ class FilteredAsker:
     async def _lease(self, verb: Verb) -> Answer:
         """The request can wait for its pool, so only the answer tells whether it is for a network."""
         answer = await self._asker.ask(verb)
-        found = answer.leased if isinstance(answer, AllLeased) else [answer] if isinstance(answer, Leased) else []
-        if self._keeper.lacks(leases := [one.lease for one in found]):
+        if isinstance(answer, AllLeased):
+            found = answer.leased
+        elif isinstance(answer, Leased):
+            found = (answer,)
+        else:
+            found = ()
+        leases = [leased.lease for leased in found]
+        if self._keeper.lacks(leases):
             try:
                 await self._keeper.wait_for(leases)
             except BaseException:  # also if the caller has gone (safety.md S18)
-                for lease in (one.lease for one in found if one.new):
+                for lease in (leased.lease for leased in found if leased.new):
                     with trio.move_on_after(WAIT_S, shield=True), suppress(RingIpamError):
                         await self._asker.ask(Release(lease.id, lease=lease.lease))
                 raise
@@ -200,6 +212,7 @@ class FilteredAsker:
 
     async def _release(self, verb: Verb) -> Answer:
         answer = await self._asker.ask(verb)
-        for lease in answer.leases if isinstance(answer, LeaseList) else ():
-            self._keeper.bridges.announce(lease.at)
+        if isinstance(answer, LeaseList):
+            for lease in answer.leases:
+                self._keeper.bridges.announce(lease.at)
         return answer

@@ -94,8 +94,12 @@ class NetworkTables(Part):
         else:
             why = "its daemon has found no working nft at its start: install nftables, and restart it"
         yield f"this host is left out of the networks, as {why}"
-        subnets = self._networks.subnets.items()
-        held = (name for name, its in subnets for subnet in its if any(self.holders.leases_within(*subnet.range)))
+        held = (
+            name
+            for name, subnets in self._networks.subnets.items()
+            for subnet in subnets
+            if any(self.holders.leases_within(*subnet.range))
+        )
         if names := names_text(sorted(set(held))):
             yield (
                 f"containers of {names} on this host may be open to all its other containers. Stop the containers of"
@@ -135,7 +139,9 @@ class NetworkTables(Part):
         network, contents = self._named(verb.name), self.shared.contents
         tables = (text for name, text in contents.items() if name.startswith(table_prefixes()))
         is_its_own = verb.name in network.pools and not any(f'"{verb.name}"' in text for text in tables)
-        names = [f"{NETWORK}/{verb.name}", *([POOL_PREFIX + verb.name, ABOUT + POOL_PREFIX + verb.name] * is_its_own)]
+        names = [f"{NETWORK}/{verb.name}"]
+        if is_its_own:
+            names += [POOL_PREFIX + verb.name, ABOUT + POOL_PREFIX + verb.name]
         self.shared.change({name: "" for name in names if name in contents})
         kept = [pool for pool in network.pools if pool in self.pools.all]
         warnings = [f"the pool {pool} stays, and its containers are no longer kept apart" for pool in kept]
@@ -163,8 +169,8 @@ class NetworkTables(Part):
         new = Networks.in_documents(plan.table_documents()).subnets
         for name in new.keys() - self._networks.subnets.keys():
             check_network_name(name)
-        for (name, subnets), (other, its) in combinations(new.items(), 2):
-            if shared := {*subnets} & {*its}:
+        for (name, subnets), (other, other_subnets) in combinations(new.items(), 2):
+            if shared := {*subnets} & {*other_subnets}:
                 raise RequestError(f"{shared.pop()} is in the networks {name} and {other}")
         for name, subnets in self._networks.subnets.items():
             for subnet in subnets:
@@ -201,15 +207,17 @@ class NetworkTables(Part):
 
     def _without_pool(self) -> Iterator[tuple[str, Cidr]]:
         kept = {pool.subnet for pool in self.pools.all.values() if pool.hosts == (TAG,)}
-        return ((name, one) for name, subnets in self._networks.subnets.items() for one in subnets if one not in kept)
+        networks = self._networks.subnets.items()
+        return ((name, subnet) for name, subnets in networks for subnet in subnets if subnet not in kept)
 
     def _restore_pool(self, name: str, subnet: Cidr) -> None:
         """`apply` of an earlier release knows no networks, and can remove their pools. All hosts write the same."""
         pools = self.pools.all
         overlapping = [other for other, pool in pools.items() if pool.subnet.range.intersect(subnet.range)]
         if not overlapping and len(pools) < POOLS_MAX:
-            free = (f"{name[:58]}-{number}" for number in range(2, POOLS_MAX + 2))
-            documents = pool_documents(next(one for one in chain([name], free) if one not in pools), subnet)
+            numbered = (f"{name[:58]}-{number}" for number in range(2, POOLS_MAX + 2))
+            free_name = next(candidate for candidate in chain([name], numbered) if candidate not in pools)
+            documents = pool_documents(free_name, subnet)
         elif [pools[other].subnet for other in overlapping] == [subnet]:
             documents = Plan({overlapping[0]: replace(pools[overlapping[0]], hosts=(TAG,))}).documents()
         else:
