@@ -85,15 +85,16 @@ def _routes(options: Namespace) -> None:
     daemon = client(options)
     found = daemon.routes()
     if options.json:
-        print_json({**found, "tests": [] if options.no_test else [one._asdict() for one in _tests(daemon, found)]})
+        tests = [] if options.no_test else _tests(daemon, found)
+        print_json({**found, "tests": [test._asdict() for test in tests]})
         return
-    rows = [(one["prefix"], one["host"], _way(one)) for one in found["routes"]]
+    rows = [(route["prefix"], route["host"], _way(route)) for route in found["routes"]]
     print_rows(("PREFIX", "HOST", "ROUTE"), rows, "no routes: no other host has addresses")
     for problem in found.get("problems", ()):
         print(f"warning: {problem}")
     if not options.no_test and (tests := _tests(daemon, found)):
         print()
-        results = [(one.host, one.source, one.target, f"{one.result}: {one.detail}") for one in tests]
+        results = [(test.host, test.source, test.target, f"{test.result}: {test.detail}") for test in tests]
         print_table(("HOST", "FROM", "TO", "PACKETS BETWEEN CONTAINERS"), results)
         if any(test.result == "not tested" for test in tests):
             print("`ringipam routes --check` tests the way without containers")
@@ -103,12 +104,13 @@ def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
     from ringipam.features.routes.reach import Routing, check_hosts
 
     status = daemon.status()
-    here, ranges = status["peer"]["name"], [parse_cidr(one["range"]) for one in status["ranges"]]
+    here = status["peer"]["name"]
+    ranges = [parse_cidr(whole["range"]) for whole in status["ranges"]]
     others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in GONE} - {here}
     progress.waits_for("test packets between the containers of this host and those of the others")
     unrouted = list(map(parse_cidr, found.get("unrouted", ())))  # a daemon of release 0.4 does not say it
     shown = found["routes"] if found["mode"] == "direct" else ()
-    problems = {(one["host"], parse_cidr(one["prefix"]).family): one["problem"] for one in shown}
+    problems = {(route["host"], parse_cidr(route["prefix"]).family): route["problem"] for route in shown}
     routing = Routing(ranges, unrouted, problems, Networks.in_plan(daemon.plan()["plan"]))
     return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), routing) if others else []
 
@@ -153,15 +155,21 @@ def _tunnels(options: Namespace) -> None:
     if options.force and options.state != "on":
         raise RequestError("--force goes with `tunnels on`")
     if options.state is None:
-        (print_json if options.json else _print_tunnels)(client(options).tunnels())
+        found = client(options).tunnels()
+        if options.json:
+            print_json(found)
+        else:
+            _print_tunnels(found)
         return
     trying = "handshakes between all hosts (this goes on after Ctrl-C; `ringipam tunnels off` ends it)"
     progress.waits_for(trying if options.state == "on" else "the other hosts")
     done = client(options).switch_tunnels(options.state, options.force, options.timeout)
     print_answer(options, done, f"the tunnels are {done['state']}{'' if done['changed'] else ' already'}")
-    for text in () if options.json else done["warnings"]:
+    if options.json:
+        return
+    for text in done["warnings"]:
         warn(f"warning: {text}")
-    if done["changed"] and not options.json:
+    if done["changed"]:
         warn(CONNECT_AGAIN)
         warn(NEXT_STEPS[done["state"]])
 
@@ -177,7 +185,7 @@ def _print_tunnels(found: TunnelsDict) -> None:
     own = " and ".join(found["addresses"]) or "no address yet"
     print(f"{state}: {found['interface']} ({found['backend']}), UDP port {found['port']}, MTU {found['mtu']}, {own}")
     rows = [
-        (one["host"], one["endpoint"], " ".join(one["addresses"]), one["problem"] or f"{one['handshake_s']} s ago")
-        for one in found["hosts"]
+        (host["host"], host["endpoint"], " ".join(host["addresses"]), host["problem"] or f"{host['handshake_s']} s ago")
+        for host in found["hosts"]
     ]
     print_rows(("HOST", "ENDPOINT", "ADDRESSES", "HANDSHAKE"), rows, "there is no other host")

@@ -86,7 +86,9 @@ class Entries:
             self.due.update(prefix for prefix, host, _ in self.others.values() if host in hosts)
         if bridges != self._bridges:
             self.due.update(self.own)
-        self._find_leg, self._legs, self._bridges = find_leg, legs, bridges
+        self._find_leg = find_leg
+        self._legs = legs
+        self._bridges = bridges
 
     def pass_on(self, prefix: Cidr) -> None:
         """Tell the table of a prefix that is due."""

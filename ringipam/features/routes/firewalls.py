@@ -41,7 +41,9 @@ class Iptables:
         wanted = wanted._replace(hosts=self._in_order_of_arrival(wanted.hosts))
         is_announced = firewall.announces_changes()
         before = nftables.generation() if is_announced else None
-        known, self._known, rest = self._known, None, wanted._replace(hosts=())
+        known = self._known
+        self._known = None
+        rest = wanted._replace(hosts=())
         change = firewall.change_hosts if known == (rest, before) else firewall.admit
         transactions = change(wanted, self._written)
         transactions += sum(firewall.withdraw_family(wanted.port, family) for family in wanted.emptied)
@@ -124,7 +126,7 @@ class Firewalls:
         async def look(wanted: Opening) -> bool:
             await in_thread(own.keep, _for_the_tunnel(wanted))
             self._closed = await in_thread(nftables.admit, wanted, tables)
-            return all(one.why == nftables.OWNED for one in self._closed.values())
+            return all(closed.why == nftables.OWNED for closed in self._closed.values())
 
         await self._keep("nftables", look)
 

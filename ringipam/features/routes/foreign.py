@@ -28,8 +28,12 @@ LOOK_S = 5.0
 """How often open connections are checked."""
 CAREFUL_S = 10.0
 """For so long after a change of the ring, new prefixes can still cover what had no route."""
-FOREIGN_MAX, ASKED_MAX, NAMED_MAX = 512, 64, 5
-"""How many addresses routes leave out, how many are looked up at once, and how many a warning names."""
+FOREIGN_MAX = 512
+"""How many addresses routes leave out."""
+ASKED_MAX = 64
+"""How many addresses are looked up at once."""
+NAMED_MAX = 5
+"""How many addresses a warning names."""
 
 
 class Foreign:

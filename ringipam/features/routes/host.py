@@ -41,9 +41,13 @@ from ringipam.node.clock import next_round_s
 
 PAUSE_S = 0.5
 """The least time between two changes of the routes."""
-JOINING_S, JOINING_PAUSE_PER_HOST_S, JOINING_PAUSE_MAX_S = 10.0, 0.025, 2.0
-"""A join brings several changes, and each host then looks at all others. So for some time after a host has joined, the
-pause is longer among many hosts."""
+
+# A join brings several changes, and each host then looks at all others. So for some time after a host has joined, the
+# pause is longer among many hosts.
+JOINING_S = 10.0
+JOINING_PAUSE_PER_HOST_S = 0.025
+JOINING_PAUSE_MAX_S = 2.0
+
 COMPARE_S = 60.0
 """How often all routes are compared with the kernel's although no change was reported."""
 LEARN_S = 10.0

@@ -75,14 +75,14 @@ class Prefixes:
         lower, upper = block.halves = block.halves or (_Block(block.hops), _Block(block.hops))
         middle = start + size // 2
         if first.start < middle:
-            self._assign(lower, start, size // 2, [one for one in stretches if one.start < middle])
+            self._assign(lower, start, size // 2, [stretch for stretch in stretches if stretch.start < middle])
         if stretches[-1].end > middle:
-            self._assign(upper, middle, size // 2, [one for one in stretches if one.end > middle])
+            self._assign(upper, middle, size // 2, [stretch for stretch in stretches if stretch.end > middle])
         if lower.hops == upper.hops and not (lower.halves or upper.halves):
             block.hops = lower.hops
             self._merge(block, start, size)
         elif lower.hops and upper.hops and self._apart not in lower.hops and self._apart not in upper.hops:
-            block.hops = lower.hops & upper.hops or lower.hops | upper.hops
+            block.hops = (lower.hops & upper.hops) or (lower.hops | upper.hops)
         else:
             block.hops = frozenset()
 

@@ -14,7 +14,7 @@ import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from itertools import chain, islice, zip_longest
+from itertools import islice, zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
@@ -86,20 +86,19 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
     own: dict[tuple[int, str], list[Range]] = {}  # by family and network
     for span in (*(lease.span for lease in held.pop(here, ())), *lent.get(here, ())):
         own.setdefault((family_of(span.start), routing.networks.of(span.start)), []).append(span)
-    held = {host: its for host, its in held.items() if host in others}
+    held = {host: held[host] for host in held if host in others}
     found: list[Tested] = []
     try:
         with Netlink() as netlink:
             for (family, network), spans in sorted(own.items()):
-                done = {one.host for one in found if family_of(parse_address(one.source)) == family}
+                done = {test.host for test in found if family_of(parse_address(test.source)) == family}
                 reached = {host: _targets(held[host], family, network, routing) for host in held.keys() - done}
                 if targets := {host: ats for host, ats in sorted(reached.items()) if ats}:
                     found += _check_family(netlink, spans, targets, routing)
-        why = "no container here is routed to one there"
-        why = why if os.geteuid() == 0 else "it needs root"
+        why = "no container here is routed to one there" if os.geteuid() == 0 else "it needs root"
     except OSError as error:
         why = f"cannot send from a container: {error.strerror}"
-    for host in set(others) - {one.host for one in found}:
+    for host in set(others) - {test.host for test in found}:
         unknown = f"no container of {host} is known"
         if host in lent:
             unknown = f"only the engine on {host} knows the addresses of its containers: ping one yourself"
@@ -113,7 +112,13 @@ def _targets(leases: Iterable[Lease], family: int, network: str, routing: Routin
     for lease in leases:
         if lease.block.family == family and routing.networks.of(lease.at) == network:
             subnets.setdefault(lease.block, []).append(lease.at)
-    return list(islice(filter(None, chain(*zip_longest(*subnets.values()))), TARGETS_MAX))
+    return list(islice(_round_robin(subnets.values()), TARGETS_MAX))
+
+
+def _round_robin(groups: Iterable[list[int]]) -> Iterator[int]:
+    """Yield the first address of each group, then the second of each, and so on."""
+    for turn in zip_longest(*groups):
+        yield from (address for address in turn if address)
 
 
 def _check_family(
@@ -121,9 +126,10 @@ def _check_family(
 ) -> list[Tested]:
     """If all fails, try a container of another network: the first one may be in an internal network."""
     first: list[Tested] = []
-    for source in islice(_find_containers(netlink, leased, next(iter(targets.values()))[0]), SOURCES_MAX):
+    of_first_host = next(iter(targets.values()))
+    for source in islice(_find_containers(netlink, leased, of_first_host[0]), SOURCES_MAX):
         found = list(_check(netlink, source, targets, routing))
-        if any(one.result != "failed" for one in found):
+        if any(test.result != "failed" for test in found):
             return found
         first = first or found
     return first
@@ -135,7 +141,7 @@ def _find_containers(netlink: Netlink, leased: Collection[Range], target: int) -
     for namespace in connected_namespaces(netlink):
         with suppress(FileNotFoundError), inside(namespace, Netlink) as within:
             way = way_to(within, target)
-            if way and way.source and way.gateway not in gateways and any(way.source in one for one in leased):
+            if way and way.source and way.gateway not in gateways and any(way.source in span for span in leased):
                 gateways.add(way.gateway)
                 mtu = next((link.mtu for link in links(within) if link.number == way.device), min(SIZES))
                 yield _Container(namespace, way.source, min(mtu, max(SIZES)))
@@ -144,50 +150,74 @@ def _find_containers(netlink: Netlink, leased: Collection[Range], target: int) -
 def _check(
     netlink: Netlink, source: _Container, targets: Mapping[str, list[int]], routing: Routing
 ) -> Iterator[Tested]:
-    def send(pings: Iterable[Ping], longer_s: float = 0.0) -> dict[Ping, Reply]:
-        return inside(source.namespace, partial(ping_all, source.address, list(pings), longer_s))
 
     def tested(host: str, target: int, result: str, detail: str) -> Tested:
         return Tested(host, address_text(source.address), address_text(target), result, detail)
 
-    replies = send((Ping(at) for ats in targets.values() for at in ats), NEIGHBOUR_S)
+    small = [Ping(at) for ats in targets.values() for at in ats]
+    replies = _send(source, small, NEIGHBOUR_S)
     reached = {host: at for host, ats in targets.items() for at in ats if _is_answered(replies, Ping(at))}
-    # With no router in between, only the other host can say "unreachable". It has no container at that address.
-    own, family = {one.address for one in addresses(netlink)}, family_of(source.address)
-    errors = {ping.target for ping, reply in replies.items() if reply.outcome is Outcome.UNREACHABLE}
-    direct = (at for host, ats in targets.items() if routing.problems.get((host, family)) == "" for at in ats)
-    unused = {at for at in direct if at in errors and replies[Ping(at)].sender not in own}
+    unused = _unused_targets(netlink, family_of(source.address), targets, replies, routing)
     running = {host: [at for at in ats if at not in unused] for host, ats in targets.items() if host not in reached}
     missed = {host: ats[0] for host, ats in running.items() if ats}
     for host in running.keys() - missed.keys():
         target = targets[host][0]
         sender = address_text(replies[Ping(target)].sender)
         yield tested(host, target, "not tested", f"packets get to {sender}, which knows no running container there")
+
     sizes = [source.mtu, *(size for size in SIZES if size < source.mtu)]
-    further = [Ping(at, size) for at in reached.values() for size in sizes]
-    for target in missed.values():
-        further += [Ping(target, hops=hops) for hops in range(2, HOPS_MAX + 1)]
-        further += [Ping(hop) for hop in _next_hop(netlink, target)]
-    replies |= send(further)
+    large = [Ping(at, size) for at in reached.values() for size in sizes]
+    replies |= _send(source, large + _tracing_pings(netlink, missed.values()))
     for host, target in reached.items():
-        largest = next((size for size in sizes if _is_answered(replies, Ping(target, size))), 0)
-        # A sender that is told "too large" goes on with smaller packets.
-        lost = [size for size in sizes if size > largest and Ping(target, size) not in replies]
-        if lost:
-            advice = f"set the MTU of the containers to {largest}" if largest else "check the MTU of the network"
-            yield tested(host, target, "failed", f"packets of {lost[-1]} bytes are lost, small ones pass: {advice}")
-        else:
-            yield tested(host, target, "ok", f"packets of {largest or Ping(target).size} bytes pass")
+        yield tested(host, target, *_judge_sizes(target, sizes, replies))
+
     main = routes(netlink, 0, [family_number(source.address)]) if missed else []
     for host, target in missed.items():
         detail = (
             _not_forwarded(source, target)
-            or routing.problems.get((host, family))
+            or routing.problems.get((host, family_of(source.address)))
             or _taken_by_rule(netlink, main, source.address, target, routing.ranges)
             or _lost_here(netlink, target, replies)
             or _lost_later(netlink, host, target, replies)
         )
         yield tested(host, target, "failed", detail)
+
+
+def _send(source: _Container, pings: list[Ping], longer_s: float = 0.0) -> dict[Ping, Reply]:
+    return inside(source.namespace, partial(ping_all, source.address, pings, longer_s))
+
+
+def _unused_targets(
+    netlink: Netlink, family: int, targets: Mapping[str, list[int]], replies: Mapping[Ping, Reply], routing: Routing
+) -> set[int]:
+    """Return the targets at which the other host has no container.
+
+    With no router in between, only this host or the other host can say "unreachable".
+    """
+    own = {interface.address for interface in addresses(netlink)}
+    errors = {ping.target for ping, reply in replies.items() if reply.outcome is Outcome.UNREACHABLE}
+    direct = (at for host, ats in targets.items() if routing.problems.get((host, family)) == "" for at in ats)
+    return {at for at in direct if at in errors and replies[Ping(at)].sender not in own}
+
+
+def _tracing_pings(netlink: Netlink, targets: Iterable[int]) -> list[Ping]:
+    """Return the pings that show how far packets get on the way to targets that do not answer."""
+    pings = []
+    for target in targets:
+        pings += [Ping(target, hops=hops) for hops in range(2, HOPS_MAX + 1)]
+        pings += [Ping(hop) for hop in _next_hop(netlink, target)]
+    return pings
+
+
+def _judge_sizes(target: int, sizes: list[int], replies: Mapping[Ping, Reply]) -> tuple[str, str]:
+    """Return the result and its detail for a target that answers small pings. `sizes` begins with the largest."""
+    largest = next((size for size in sizes if _is_answered(replies, Ping(target, size))), 0)
+    # A sender that is told "too large" goes on with smaller packets.
+    lost = [size for size in sizes if size > largest and Ping(target, size) not in replies]
+    if not lost:
+        return "ok", f"packets of {largest or Ping(target).size} bytes pass"
+    advice = f"set the MTU of the containers to {largest}" if largest else "check the MTU of the network"
+    return "failed", f"packets of {lost[-1]} bytes are lost, small ones pass: {advice}"
 
 
 def _is_answered(replies: Mapping[Ping, Reply], ping: Ping) -> bool:
@@ -225,19 +255,22 @@ def _taken_by_rule(netlink: Netlink, main: list[Route], source: int, target: int
     ):
         if not (rules := rules_for(netlink, sender, receiver)) or not _forwards(arrival):
             continue
-        within = next((one for one in ranges if receiver in one.range), meant.destination)
-        ip, before = "ip -6" if within.family == 6 else "ip", rules[0].priority - 1
+        within = next((whole for whole in ranges if receiver in whole.range), meant.destination)
+        ip = "ip -6" if within.family == 6 else "ip"
+        before = rules[0].priority - 1
         add = f"{ip} rule add to {within} lookup main suppress_prefixlength 0 priority {before}"
-        step = f"see `{ip} rule`" + (f". To let the main table decide first, run `{add}`" if before >= 0 else "")
+        step = f"see `{ip} rule`"
+        if before >= 0:
+            step += f". To let the main table decide first, run `{add}`"
         if (found := forwarding_route(netlink, sender, arrival.device, receiver)) is None:
             # With `rp_filter`, the cause can be a rule for the other direction.
             refusal = refusal or f"a rule of policy routing on this host refuses {what}: {step}"
             continue
         table, taken = found
         if table != MAIN and (taken.device, taken.gateway) != (meant.device, meant.gateway):
-            rule = next((f"the rule {one.priority}" for one in rules if one.table == table), "a rule")
+            culprit = next((f"the rule {rule.priority}" for rule in rules if rule.table == table), "a rule")
             way = f"table {table}, device {socket.if_indextoname(taken.device)}" if taken.device else f"table {table}"
-            return f"{rule} of policy routing on this host takes {what} ({way}): {step}"
+            return f"{culprit} of policy routing on this host takes {what} ({way}): {step}"
     return refusal
 
 
@@ -249,8 +282,8 @@ def _forwards(arrival: Route) -> bool:
 
 def _best(main: Iterable[Route], address: int) -> Route | None:
     """Return the route that the main table has for a container. A default route does not count."""
-    found = (one for one in main if one.destination.prefix_len and address in one.destination.range)
-    best = min(found, key=lambda one: (-one.destination.prefix_len, one.metric), default=None)
+    found = (route for route in main if route.destination.prefix_len and address in route.destination.range)
+    best = min(found, key=lambda route: (-route.destination.prefix_len, route.metric), default=None)
     return best if best is not None and best.device else None
 
 
@@ -263,7 +296,7 @@ def _lost_here(netlink: Netlink, target: int, replies: Mapping[Ping, Reply]) -> 
     if (way := way_to(netlink, target)) is None:
         return "this host has no route there"
     reply = replies.get(Ping(target))
-    if reply is None or reply.sender not in {one.address for one in addresses(netlink)}:
+    if reply is None or reply.sender not in {interface.address for interface in addresses(netlink)}:
         return ""
     if reply.outcome is Outcome.UNREACHABLE and _is_tunnel(way):
         return "no tunnel leads there: see `ringipam tunnels`"

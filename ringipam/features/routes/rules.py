@@ -20,7 +20,7 @@ from ringipam.core.wire.members import Member, Standing
 from ringipam.features.routes.prefixes import Stretch
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner, TunnelHost, WantedTunnels
 from ringipam.features.routes.switch import ATTEMPT, SWITCH, TunnelSwitch, state_of, tunnel_of
-from ringipam.features.routes.view import View
+from ringipam.features.routes.view import View, parts_within
 from ringipam.model.address import Cidr, Range, prefixes_of
 from ringipam.model.lease import CONTAINER, GROUP, is_gateway_id
 from ringipam.model.networks import DOCUMENTS
@@ -69,7 +69,7 @@ class NextHops(Part):
         """The prefixes that have changed since the answer with this number."""
         self._foreign: frozenset[int] = frozenset()
         """Addresses of hosts, and of those that this host talks to outside the cluster."""
-        self._near: tuple[Cidr, ...] = ()
+        self._shared_networks: tuple[Cidr, ...] = ()
         self._claimed: set[int] = set()
         self._claimed_for: object = None
         """What `_claimed` was computed from."""
@@ -78,7 +78,7 @@ class NextHops(Part):
         return {FindRoutes: self._find}
 
     def _find(self, request: int, verb: FindRoutes) -> None:
-        self._near = verb.near
+        self._shared_networks = verb.near
         if verb.next_hops is not None:
             self._publish(verb.next_hops)
             self.unleased.talked_to = verb.foreign
@@ -104,20 +104,25 @@ class NextHops(Part):
         changed: set[Cidr] = set()
         if at != self._frame_for:
             self._foreign = verb.foreign | own_addresses
-            frame, self._frame_for = self._reframe(members, own_addresses), at
+            frame = self._new_frame(members, own_addresses)
+            self._frame_for = at
             if frame != self._frame:
                 self._frame, self._whole = frame, None
-            before, self._next_hops = self._next_hops, {peer: member.next_hops for peer, member in members.items()}
+            before = self._next_hops
+            self._next_hops = {peer: member.next_hops for peer, member in members.items()}
             if moved := {peer for peer, hops in self._next_hops.items() if before.get(peer, hops) != hops} - {self.me}:
                 changed = {prefix for prefix, peer in self._view.peers.items() if peer in moved}
         if changed := changed | self._view.update():
             self._whole = None
-            self._news.update(changed if self._number else ())
+            if self._number:
+                self._news.update(changed)
         if verb.since is None:
             answer = self._whole = self._whole or self._with(self._view.peers)
         else:
             is_whole = not verb.since or verb.since != self._number
-            self._number, news, self._news = self._number + 1, self._news, set()
+            self._number += 1
+            news = self._news
+            self._news = set()
             answer = replace(self._with(self._view.peers if is_whole else news), number=self._number, is_whole=is_whole)
         self.effects.reply(request, answer)
 
@@ -126,8 +131,8 @@ class NextHops(Part):
         for prefix in sorted(prefixes, key=lambda prefix: (prefix.start, prefix.prefix_len)):
             found.setdefault(self._view.peers.get(prefix, ""), []).append(prefix)
         own, gone = tuple(found.pop(self.me, ())), tuple(found.pop("", ()))
-        hosts = ((its, name_of(peer), self._next_hops[peer]) for peer, its in found.items())
-        others = tuple(PrefixOwner(prefix, name, hops) for its, name, hops in hosts for prefix in its)
+        hosts = ((owned, name_of(peer), self._next_hops[peer]) for peer, owned in found.items())
+        others = tuple(PrefixOwner(prefix, name, hops) for owned, name, hops in hosts for prefix in owned)
         return replace(self._frame, own=own, others=others, gone=gone)
 
     def _publish(self, hops: tuple[int, ...]) -> None:
@@ -136,15 +141,17 @@ class NextHops(Part):
         # A user or machine of another ring is not behind this host, which only keeps its lease.
         kept = {lease.span for lease in self.leases.lasting.values()}
         carried = (piece for piece in self._disputes.strays if piece not in kept)
-        strays = tuple(Range(*one) for one in merged(sorted((*carried, *excluded))))[:STRAYS_MAX]
+        strays = tuple(Range(*span) for span in merged(sorted((*carried, *excluded))))[:STRAYS_MAX]
         if (hops, strays) != (self.members.me.next_hops, self.members.me.strays):
             self.members.spread((), (self.members.publish(next_hops=hops, strays=strays),), self.me)
 
     def _leased_and_excluded(self) -> set[int]:
         """Return the addresses of holders here that are excluded, retired or among devices. Others have no route."""
-        excluded, devices, retired = list(self.ranges.excluded), self._of_devices(), self.pools.retired
+        excluded = list(self.ranges.excluded)
+        devices = self._of_devices()
+        retired = self.pools.retired
         newest = self.leases.by_number.keys()[-1:]
-        at = excluded, self.pools.all, retired, self._near, len(self.leases), newest
+        at = excluded, self.pools.all, retired, self._shared_networks, len(self.leases), newest
         if at != self._claimed_for:
             leased = self.leases.addresses() if excluded else ()
             self._claimed = {address for address in leased if address in self.ranges.excluded}
@@ -158,7 +165,8 @@ class NextHops(Part):
 
     def _of_devices(self) -> list[Range]:
         """The pools of devices that would get routes."""
-        return self._routed(one.subnet.range for one in self.pools.all.values() if not (one.managed or one.announce))
+        pools = self.pools.all.values()
+        return self._routed(pool.subnet.range for pool in pools if not (pool.managed or pool.announce))
 
     def _kept_clear(self) -> list[Range]:
         """The `exclude` of the pools that get routes. Other things than containers may have these addresses."""
@@ -167,13 +175,15 @@ class NextHops(Part):
 
     def _routed(self, spans: Iterable[Range]) -> list[Range]:
         """Leave out what lies in a network of the hosts that a range covers. Containers are on the wire there."""
-        whole = [net.range for net in self._near if any(one.range.covers(net.range) for one in self.ranges.all)]
-        return [span for span in spans if not any(network.covers(span) for network in whole)]
+        networks = [network.range for network in self._shared_networks]
+        covered = [network for network in networks if any(whole.range.covers(network) for whole in self.ranges.all)]
+        return [span for span in spans if not any(network.covers(span) for network in covered)]
 
     def _of_groups(self) -> list[Range]:
         """The virtual addresses in the hosts' network. Until a group has the lease, a container may have one."""
-        leases = filter(None, map(self.register.at, self.shared.group_at))
-        return self._on_link(to_ranges(sorted(lease.at for lease in leases if lease.class_ == GROUP)))
+        leases = (self.register.at(address) for address in self.shared.group_at)
+        addresses = sorted(lease.at for lease in leases if lease and lease.class_ == GROUP)
+        return self._on_link(to_ranges(addresses))
 
     def _groups_elsewhere(self) -> dict[int, str]:
         """Leased virtual address → the other host that has its group.
@@ -182,35 +192,45 @@ class NextHops(Part):
         """
         if not self.shared.group_at or self.settings.routes == "export":
             return {}
-        others = (one for one in self.members.all() if one.peer != self.me and self.members.reachable(one.peer))
-        hosts = {name: one.peer for one in others if one.serving and _forwards(one) for name in one.serving.holds}
+        hosts = {}
+        for member in self.members.all():
+            is_other = member.peer != self.me and self.members.reachable(member.peer)
+            if is_other and member.serving and _forwards(member):
+                for name in member.serving.holds:
+                    hosts[name] = member.peer
         leases = ((self.register.at(at), hosts.get(name)) for at, name in self.shared.group_at.items())
         return {lease.at: host for lease, host in leases if host and lease and lease.class_ == GROUP}
 
     def _on_link(self, spans: Iterable[Range]) -> list[Range]:
         """Groups and devices in a network of the hosts are not behind the owners of their addresses."""
-        partly = [net.range for net in self._near if not any(one.range.covers(net.range) for one in self.ranges.all)]
+        networks = [network.range for network in self._shared_networks]
+        partly = [network for network in networks if not any(whole.range.covers(network) for whole in self.ranges.all)]
         return [span for span in spans if any(network.covers(span) for network in partly)]
 
-    def _reframe(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
+    def _new_frame(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
         """Work out all that does not follow from the ring."""
         part_of_ring = self.possession.cluster and not self.members.gone(self.me)
-        exceptions = {one: self._exceptions(one, members) for one in self.ranges.all if part_of_ring}
-        unrouted = [span for one, its in exceptions.items() for span in self._unrouted(one, its)]
+        exceptions = {whole: self._exceptions(whole, members) for whole in self.ranges.all if part_of_ring}
+        unrouted = [span for whole, stretches in exceptions.items() for span in self._unrouted(whole, stretches)]
         reachable = {peer for peer in members if self.members.reachable(peer)}
         alive = {name_of(peer): peer for peer in members if peer in reachable}
 
         def host_of(owner: str) -> str:
             """The containers of a former peer are on the same machine as its successor."""
-            return owner if owner in reachable else alive.get(name_of(owner), owner if owner in members else "")
+            if owner in reachable:
+                return owner
+            if (successor := alive.get(name_of(owner))) is not None:
+                return successor
+            return owner if owner in members else ""
 
         self._view.reframe(exceptions, host_of)
-        tunnels, others = self._tunnels(members), [members[peer] for peer in self.members.others()]
+        tunnels = self._tunnels(members)
+        others = [members[peer] for peer in self.members.others()]
         return FoundRoutes(
             ranges=self.ranges.all,
             peers=tuple(member.address for member in others),
             follow_groups=bool(self.shared.group_at),
-            retired=tuple(one for one in self.ranges.all if one.range in self.pools.retired),
+            retired=tuple(whole for whole in self.ranges.all if whole.range in self.pools.retired),
             unrouted=tuple(prefix for span in unrouted for prefix in prefixes_of(span)),
             own_addresses=tuple(sorted(own_addresses)),
             silent=frozenset(map(name_of, self.members.others())) - {name_of(peer) for peer in self.members.in_reach()},
@@ -226,12 +246,11 @@ class NextHops(Part):
             has_heard = SWITCH in self.shared.documents or self.shared.compared or not self.members.others()
             return WantedTunnels(is_known=self.members.gone(self.me) or (bool(self.possession.cluster) and has_heard))
         others = (members[peer] for peer in self.members.others() if name_of(peer) != self.settings.name)
-        by_name = {  # the last one of a name counts
-            name_of(one.peer): one for one in sorted(others, key=lambda one: (self._is_heard(one), one.peer))
-        }
+        best_last = sorted(others, key=lambda member: (self._is_heard(member), member.peer))
+        by_name = {name_of(member.peer): member for member in best_last}  # the last member of a name counts
         hosts = tuple(
-            TunnelHost(name, one.peer, one.address, tunnel_of(one), self.members.reachable(one.peer))
-            for name, one in sorted(by_name.items())
+            TunnelHost(name, member.peer, member.address, tunnel_of(member), self.members.reachable(member.peer))
+            for name, member in sorted(by_name.items())
         )
         return WantedTunnels(state, switch, hosts, self._places(()))
 
@@ -243,38 +262,44 @@ class NextHops(Part):
         if self.members.me.standing is not Standing.MEMBER:
             return ()
         pools = {pool.subnet for pool in self.pools.all.values()}
-        ranges = (one for one in self.ranges.preferred if one not in self.pools.closed and one not in pools)
-        pieces = ((one, difference([one.issuable], unrouted)) for one in ranges)
-        return tuple((one, piece) for one, found in pieces for piece in sorted(found, key=lambda piece: -piece.size))
+        ranges = (cidr for cidr in self.ranges.preferred if cidr not in self.pools.closed and cidr not in pools)
+        pieces = ((cidr, difference([cidr.issuable], unrouted)) for cidr in ranges)
+        return tuple((cidr, piece) for cidr, found in pieces for piece in sorted(found, key=lambda piece: -piece.size))
 
-    def _unrouted(self, one: Cidr, exceptions: list[Stretch]) -> list[Range]:
-        """Return the parts of a range for which the firewall stays as it is. Devices are no containers, even if a route
-        leads to them."""
-        devices = filter(None, map(one.range.intersect, (*self._of_devices(), *self._kept_clear())))
+    def _unrouted(self, whole: Cidr, exceptions: list[Stretch]) -> list[Range]:
+        """Return the parts of a range for which the firewall stays as it is.
+
+        Devices are no containers, even if a route leads to them.
+        """
+        devices = parts_within(whole, (*self._of_devices(), *self._kept_clear()))
         groups = [(at, at + 1) for at in self.shared.group_at]
         closed = [*difference(devices, groups), *(at[:2] for at in exceptions if not at.hop)]
         return difference(closed, [at[:2] for at in exceptions if at.hop])
 
-    def _exceptions(self, one: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
+    def _exceptions(self, whole: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
         """Return the addresses of a range that are not behind their owner: strays, groups, and those without a route.
-        Excluded and retired addresses belong to something else, such as a network behind a router."""
+
+        Excluded and retired addresses belong to something else, such as a network behind a router.
+        """
         strays: list[Stretch] = []
-        for member in (one for one in members.values() if not one.standing.gone):  # its last word would stay for ever
-            within = [piece for stray in member.strays if (piece := stray.intersect(one.range)) is not None]
+        for member in members.values():
+            if member.standing.gone:  # its last word would stay for ever
+                continue
+            within = [piece for stray in member.strays if (piece := stray.intersect(whole.range)) is not None]
             known = [at[:2] for at in strays]
             if member.peer != self.me:  # packets for containers of this host never leave it
                 known += [(lease.at, lease.at + 1) for piece in within for lease in self.holders.leases_within(*piece)]
             strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
         local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
-        local += [network.range for network in self._near if one.range.covers(network.range)]
+        local += [network.range for network in self._shared_networks if whole.range.covers(network.range)]
         local += [*self._of_groups(), *self._on_link(self._of_devices()), *self.pools.retired]
-        foreign = to_ranges(sorted(address for address in self._foreign if address in one.range))
-        around = (*self.ranges.excluded.within(*one.range), *filter(None, map(one.range.intersect, local)), *foreign)
+        foreign = to_ranges(sorted(address for address in self._foreign if address in whole.range))
+        around = (*self.ranges.excluded.within(*whole.range), *parts_within(whole, local), *foreign)
         reached = merged(sorted(around))
         excluded = difference(reached, [at[:2] for at in strays])
         strays += [Stretch(*piece, "") for piece in excluded]
         groups = self._groups_elsewhere()
-        routed = difference([(at, at + 1) for at in groups if at in one.range], [at[:2] for at in strays])
+        routed = difference([(at, at + 1) for at in groups if at in whole.range], [at[:2] for at in strays])
         return strays + [Stretch(at, at + 1, groups[at]) for piece in routed for at in range(*piece)]
 
 

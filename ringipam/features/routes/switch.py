@@ -43,9 +43,15 @@ NAMED_MAX = 4
 
 def state_of(shared: SharedDocuments) -> tuple[TunnelState, int]:
     """Return the state of the switch and its version. A state of a later release counts as `on`."""
-    state: TunnelState = "on" if shared.contents.get(SWITCH) else "trying" if shared.contents.get(ATTEMPT) else "off"
+    state: TunnelState
+    if shared.contents.get(SWITCH):
+        state = "on"
+    elif shared.contents.get(ATTEMPT):
+        state = "trying"
+    else:
+        return "off", 0
     versions = (shared.documents[name][0] for name in (SWITCH, ATTEMPT) if name in shared.documents)
-    return state, 0 if state == "off" else sum(version.number for version in versions)
+    return state, sum(version.number for version in versions)
 
 
 def tunnel_of(member: Member) -> Tunnel | None:
@@ -71,7 +77,9 @@ class _Attempt:
 class TunnelSwitch(Part):
     def __init__(self, peer: Peer) -> None:
         super().__init__(peer.state)
-        self._election, self._receipts, self._releases = peer.election, peer.receipts, peer.releases
+        self._election = peer.election
+        self._receipts = peer.receipts
+        self._releases = peer.releases
         peer.receipts.kinds.add(KIND)
         self._switch_once_learned = OnceLearned(peer.state, self._switch)
         self._attempt: _Attempt | None = None

@@ -31,7 +31,9 @@ async def paced(items: Iterable[T], pause: Callable[[], Awaitable[None]]) -> Asy
 class RouteTable:
     def __init__(self, netlink: Netlink, pause: Callable[[], Awaitable[None]], is_alone: Callable[[], bool]) -> None:
         """`is_alone` tells whether no other daemon runs on this host."""
-        self._netlink, self._pause, self._is_alone = netlink, pause, is_alone
+        self._netlink = netlink
+        self._pause = pause
+        self._is_alone = is_alone
         self._wanted: dict[Cidr, Route | None] = {}
         self._tunnelled: set[Cidr] = set()
         self._there: dict[Cidr, Route] = {}
@@ -55,7 +57,10 @@ class RouteTable:
     def want(self, prefix: Cidr, route: Route | None, *, is_tunnelled: bool = False) -> None:
         """With None, no route is known. The kernel then keeps its own, which may be the one from before a restart."""
         self._wanted[prefix] = route
-        (self._tunnelled.add if is_tunnelled else self._tunnelled.discard)(prefix)
+        if is_tunnelled:
+            self._tunnelled.add(prefix)
+        else:
+            self._tunnelled.discard(prefix)
         self._open.add(prefix)
 
     def unwant(self, prefix: Cidr) -> None:
@@ -104,21 +109,25 @@ class RouteTable:
         async for prefix in paced(taken, self._pause):
             self.refused.pop(prefix, None)
             if prefix in spared:
-                self._open.update([prefix] if prefix in self._wanted else [])
+                if prefix in self._wanted:
+                    self._open.add(prefix)
             elif prefix in self._wanted:
                 self.kept.add(prefix)
                 missing += self._missing(prefix)
-                bare += [self._backstops[prefix]] if prefix in self._backstops and prefix not in self._tunnelled else []
+                if prefix in self._backstops and prefix not in self._tunnelled:
+                    bare.append(self._backstops[prefix])
             elif self._has(prefix) and _is_within(prefix, ranges):
                 unneeded.append(prefix)
             else:
                 self.kept.discard(prefix)
         foreign = set(unneeded) - self.kept
-        foreign = foreign if foreign and not self._is_alone() else set()
+        if foreign and self._is_alone():
+            foreign = set()
         # OSPFv2 names a prefix by its first or last address. A routing daemon drops a new one whose name is taken.
         ends = {end for route in missing for end in _ends(route.destination)} if is_exported else set()
-        in_the_way = {one for one in unneeded if ends and one not in foreign and not ends.isdisjoint(_ends(one))}
-        gone = {one for one in unneeded if one not in foreign and one not in in_the_way and not stays(one)}
+        ours = [prefix for prefix in unneeded if prefix not in foreign]
+        in_the_way = {prefix for prefix in ours if ends and not ends.isdisjoint(_ends(prefix))}
+        gone = {prefix for prefix in ours if prefix not in in_the_way and not stays(prefix)}
         self._open.update(set(unneeded) - in_the_way - gone)
         await self._remove(in_the_way)
         await self._add(missing)
@@ -126,7 +135,7 @@ class RouteTable:
         async for route in paced(bare, self._pause):
             self._delete(route)
         self.is_unfinished = bool(foreign or self.refused)
-        return bool(in_the_way or gone or bare) or any(one.destination not in self.refused for one in missing)
+        return bool(in_the_way or gone or bare) or any(route.destination not in self.refused for route in missing)
 
     async def remove_kept(self, spared: Container[Cidr]) -> None:
         """Remove the routes that this process has set, and want none any more. Raises OSError."""
@@ -139,7 +148,10 @@ class RouteTable:
     async def _read(self) -> None:
         await self._pause()  # takes the reports that are older than the list
         found, devices = each_route(self._netlink), set()
-        self._there, self._backstops, self._noted, self.is_stale = {}, {}, set(), False
+        self._there = {}
+        self._backstops = {}
+        self._noted = set()
+        self.is_stale = False
         self._open.update(self._wanted, self.kept)
         async for route in paced(found, self._pause):
             if (route.destination, route.metric) not in self._noted:
@@ -173,8 +185,9 @@ class RouteTable:
     async def _remove(self, prefixes: Iterable[Cidr]) -> None:
         """The shortest prefixes go first, for the same reason."""
         async for prefix in paced(sorted(prefixes, key=lambda prefix: prefix.prefix_len), self._pause):
-            for route in filter(None, (self._there.get(prefix), self._backstops.get(prefix))):
-                self._delete(route)
+            for route in self._there.get(prefix), self._backstops.get(prefix):
+                if route is not None:
+                    self._delete(route)
             self.kept.discard(prefix)
 
     def _delete(self, route: Route) -> None:
@@ -184,7 +197,7 @@ class RouteTable:
 
 def _is_within(prefix: Cidr, ranges: Iterable[Cidr]) -> bool:
     is_ticket = prefix.size == 1 and prefix.start in TICKETS.range  # a range such as fd00::/8 contains the tickets
-    return not is_ticket and any(prefix.start in one.range for one in ranges)
+    return not is_ticket and any(prefix.start in whole.range for whole in ranges)
 
 
 def _ends(prefix: Cidr) -> tuple[int, int]:

@@ -66,8 +66,12 @@ class OwnAddresses:
         return list(filter(is_tunnel_address, (await answer_to(self._asker, Leases(TUNNEL, own=True))).leases))
 
     def _put(self, device: int, addresses: Sequence[int]) -> None:
-        found = (one.interface for one in (present_addresses(self._netlink) if device else ()))
-        there = {one.address: one for one in found if one.device == device and not _is_the_kernels(one.address)}
+        there = {}
+        if device:
+            for present in present_addresses(self._netlink):
+                interface = present.interface
+                if interface.device == device and not _is_the_kernels(interface.address):
+                    there[interface.address] = interface
         for address in there.keys() - {*addresses}:
             delete_address(self._netlink, *there[address])
         for address in {*addresses} - there.keys():
