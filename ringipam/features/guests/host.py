@@ -95,8 +95,12 @@ class TableKeeper:
                     changes.any()
                 is_done = await self._write()
                 await trio.sleep(PAUSE_S)
-                with watch.until_changed(inf if is_done else trio.current_time() + RETRY_S):
-                    await (trio.lowlevel.wait_readable(changes) if changes else trio.sleep_forever())
+                deadline = inf if is_done else (trio.current_time() + RETRY_S)
+                with watch.until_changed(deadline):
+                    if changes:
+                        await trio.lowlevel.wait_readable(changes)
+                    else:
+                        await trio.sleep_forever()
 
 
 class Reception:
