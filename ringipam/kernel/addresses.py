@@ -38,10 +38,25 @@ LOOPBACK = 1
 OF_THE_LINK, OF_THE_HOST = 253, 254
 """Scopes."""
 
-NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
-ADDRESS, LOCAL, LIFETIMES, FLAGS, TARGET, TAG = 1, 2, 6, 8, 10, 11
+NEW_ADDRESS = 20
+DELETE_ADDRESS = 21
+GET_ADDRESS = 22
+
+ADDRESS = 1
+LOCAL = 2
+LIFETIMES = 6
+FLAGS = 8
+TARGET = 10
+TAG = 11
+
 SECONDARY = TEMPORARY = 0x01  # for IPv4, and for IPv6
-UNCHECKED, DEPRECATED, TENTATIVE, PERMANENT, ROUTELESS = 0x02, 0x20, 0x40, 0x80, 0x200
+
+UNCHECKED = 0x02
+DEPRECATED = 0x20
+TENTATIVE = 0x40
+PERMANENT = 0x80
+ROUTELESS = 0x200
+
 HEAD = struct.Struct("=BBBBI")
 """struct ifaddrmsg: family, prefix length, flags, scope, device."""
 
@@ -86,7 +101,9 @@ def addresses_behind_veths() -> set[int]:
     found: set[int] = set()
     with Netlink() as netlink:
         ids = {link.peer_netns_id for link in links(netlink) if link.kind == "veth"}
-        for netns_id in (one for one in ids if one is not None):
+        for netns_id in ids:
+            if netns_id is None:
+                continue
             with ignoring(errno.EINVAL, errno.EACCES, errno.EPERM):  # it has ended, or may not be read
                 entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(TARGET, netns_id), DUMP)
                 there = (entry for entry in entries if TARGET in attributes(entry, HEAD.size))
@@ -119,7 +136,7 @@ class NewAddresses(Changes):
 def addresses(netlink: Netlink) -> list[Interface]:
     """Return all addresses of this host that are ready for use, without temporary ones (RFC 8981) and tagged ones."""
     unwanted = TEMPORARY | DEPRECATED | TENTATIVE
-    return [one.interface for one in present_addresses(netlink) if not one.flags & unwanted]
+    return [present.interface for present in present_addresses(netlink) if not present.flags & unwanted]
 
 
 class AddressTable:
@@ -138,7 +155,8 @@ class AddressTable:
 
 def networks(there: Iterable[Present]) -> list[tuple[Cidr, int]]:
     """Return the networks of this host with their devices, the smallest first. Our own addresses make none."""
-    return sorted({one.interface.network for one in there if not one.tag}, key=lambda network: network[0].size)
+    found = {present.interface.network for present in there if not present.tag}
+    return sorted(found, key=lambda network: network[0].size)
 
 
 def preceding(there: Collection[Present]) -> set[Interface]:
@@ -146,9 +164,9 @@ def preceding(there: Collection[Present]) -> set[Interface]:
 
     That is so if its own was removed and set again meanwhile. Ours are then to be set again, too.
     """
-    behind = {one.interface.network for one in there if not one.tag and one.flags & SECONDARY}
-    first = (one.interface for one in there if one.tag and not one.flags & SECONDARY)
-    return {one for one in first if family_of(one.address) == 4 and one.network in behind}
+    behind = {present.interface.network for present in there if not present.tag and present.flags & SECONDARY}
+    first = (present.interface for present in there if present.tag and not present.flags & SECONDARY)
+    return {interface for interface in first if family_of(interface.address) == 4 and interface.network in behind}
 
 
 def add_address(netlink: Netlink, link: str, interface: str) -> None:

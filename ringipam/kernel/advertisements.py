@@ -28,7 +28,8 @@ def endangered() -> list[str]:
     with suppress(OSError), Netlink() as netlink:  # the kernel may lack IPv6
         if _value("all", "forwarding") == 0:
             found = routes(netlink, ADVERTISED, [socket.AF_INET6])
-            names = {link_name(netlink, one.device) for one in found if one.device and one.destination.prefix_len == 0}
+            defaults = (route for route in found if route.device and route.destination.prefix_len == 0)
+            names = {link_name(netlink, route.device) for route in defaults}
             return sorted(name for name in names if _value(name, "accept_ra") == 1)
     return []
 
@@ -40,8 +41,12 @@ def deaf() -> list[str]:
     """
     with suppress(OSError), Netlink() as netlink:
         if _value("all", "forwarding") and way_to(netlink, ELSEWHERE[6]) is None:
-            given = (one.interface for one in present_addresses(netlink) if not (one.flags & PERMANENT or one.tag))
-            names = {link_name(netlink, one.device) for one in given if family_of(one.address) == 6}
+            given = (
+                present.interface
+                for present in present_addresses(netlink)
+                if not (present.flags & PERMANENT or present.tag)
+            )
+            names = {link_name(netlink, interface.device) for interface in given if family_of(interface.address) == 6}
             return sorted(name for name in names if _value(name, "accept_ra") == 1 and _value(name, "forwarding"))
     return []
 

@@ -69,9 +69,13 @@ class Announcer(WithSocket):
         if family_of(address) == 4:
             # A request from the address for itself. Linux ignores other forms while what it knows is less than a second
             # old.
-            protocol, packet, everyone = ETH_P_ARP, _request(own, address, address), EVERYONE
+            protocol = ETH_P_ARP
+            packet = _request(own, address, address)
+            everyone = EVERYONE
         else:
-            protocol, packet, everyone = ETH_P_IPV6, _advertisement(name, address, own), _mac_of(ALL_NODES)
+            protocol = ETH_P_IPV6
+            packet = _advertisement(name, address, own)
+            everyone = _mac_of(ALL_NODES)
         for mac in (everyone, *macs):
             self._send(name, protocol, mac, packet)
         for other in listed:
@@ -115,7 +119,8 @@ def _request(mac: bytes, address: int, wanted: int) -> bytes:
 def _advertisement(name: str, address: int, mac: bytes) -> bytes:
     is_router = Path(f"/proc/sys/net/ipv6/conf/{name}/forwarding").read_text() != "0\n"
     flags = OVERRIDE | (ROUTER if is_router else 0)
-    source, option = pack_address(address), struct.pack("BB6s", 2, 1, mac)  # the MAC address of the target
+    source = pack_address(address)
+    option = struct.pack("BB6s", 2, 1, mac)  # the MAC address of the target
     return _icmp(source, ALL_NODES, bytes([ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0]) + source + option)
 
 
@@ -156,8 +161,9 @@ class Listener:
     async def run(self) -> None:
         """Report claims until cancelled."""
         async with trio.open_nursery() as nursery:
-            for opened in filter(None, (self._arp, self._icmp)):
-                nursery.start_soon(self._listen, opened)
+            for opened in self._arp, self._icmp:
+                if opened is not None:
+                    nursery.start_soon(self._listen, opened)
 
     async def _listen(self, opened: socket.socket) -> None:
         with opened:

@@ -22,11 +22,19 @@ async def find_problem(source: int, target: int, port: int, timeout_s: float) ->
     """Return why `target` does not answer packets from `source`, or "" if it does. Without a port, it is pinged."""
     family, token = family_of(source), os.urandom(TOKEN_BYTES)
     if port:
-        kind, protocol, packet, answer = socket.SOCK_DGRAM, 0, ASK + token, ANSWER + token
+        kind = socket.SOCK_DGRAM
+        protocol = 0
+        packet = ASK + token
+        answer = ANSWER + token
     else:
-        kind, protocol, identifier = socket.SOCK_RAW, PROTOCOLS[family], int.from_bytes(token[:2])
-        packet, answer = (icmp_packet(types[family], identifier, 1, token[2:]) for types in (ECHO, ECHO_REPLY))
-    shown = f"{address_text(target)}{f' port {port}' if port else ''}"
+        kind = socket.SOCK_RAW
+        protocol = PROTOCOLS[family]
+        identifier = int.from_bytes(token[:2])
+        packet = icmp_packet(ECHO[family], identifier, 1, token[2:])
+        answer = icmp_packet(ECHO_REPLY[family], identifier, 1, token[2:])
+    shown = address_text(target)
+    if port:
+        shown += f" port {port}"
     try:
         with trio.socket.socket(family_number(source), kind, protocol) as opened:
             await opened.bind((address_text(source), 0))

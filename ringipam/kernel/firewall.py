@@ -20,7 +20,6 @@ import os
 import re
 import shutil
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from ipaddress import ip_network
 from itertools import takewhile
 
@@ -122,7 +121,7 @@ def _families(opening: Opening) -> Iterator[tuple[str, Opening]]:
 
 def announces_changes() -> bool:
     """Return whether the kernel announces each change of the rules. It does not for iptables-legacy."""
-    found = filter(None, map(shutil.which, PROGRAMS.values()))
+    found = (path for program in PROGRAMS.values() if (path := shutil.which(program)))
     return all(os.path.realpath(path).endswith("/xtables-nft-multi") for path in found)
 
 
@@ -302,7 +301,9 @@ class _Table:
     """
 
     def __init__(self, program: str, name: str) -> None:
-        self._program, self._name, self._hook = program, name, HOOKS[name]
+        self._program = program
+        self._name = name
+        self._hook = HOOKS[name]
         lines = self._list(self._hook, may_fail=name in ("raw", "mangle"))  # a kernel may lack these tables
         if name == "filter" and any(map(DOCKER_CALL.search, lines)):
             lines += self._list("DOCKER", may_fail=True)
@@ -313,9 +314,12 @@ class _Table:
         self.drops = f"-P {self._hook} DROP" in lines
 
     def _list(self, *chain: str, may_fail: bool) -> list[str]:
-        with suppress(*[OSError] if may_fail else []):
+        try:
             return output_of(self._program, WAIT, "-t", self._name, "-S", *chain).splitlines()
-        return []
+        except OSError:
+            if may_fail:
+                return []
+            raise
 
     def our_chains(self) -> list[str]:
         """Return our chains, also those that nothing calls. Empty if the table cannot be listed."""
@@ -343,7 +347,8 @@ class _Table:
                 places[f"DOCKER -j {first}"] = 0
         if last in chains:
             places[f"{self._hook} -j {last}"] = len(others)
-        if is_written and sorted(calls) == sorted(places) and all(self._is_at(*one, calls) for one in places.items()):
+        has_all_calls = is_written and sorted(calls) == sorted(places)
+        if has_all_calls and all(self._is_at(call, place, calls) for call, place in places.items()):
             return False
         unneeded = [name + end for name in set(map(_target, calls)) for end in ENDS if name + end not in chains]
         self.change(

@@ -18,9 +18,9 @@ def advice(ranges: Sequence[Cidr], chains: Collection[str]) -> str:
     A policy does that. The zone `trusted` would also open the host's own ports to all containers.
     """
     steps = [] if f"filter_FWD_policy_{POLICY}" in chains else [f"--permanent --new-policy={POLICY}"]
-    rules = (f"--add-rich-rule='rule family=ipv{one.family} source address={one} accept'" for one in ranges)
+    rules = (f"--add-rich-rule='rule family=ipv{cidr.family} source address={cidr} accept'" for cidr in ranges)
     options = "--add-ingress-zone=ANY", "--add-egress-zone=ANY", " ".join(rules)
-    steps += [f"--permanent --policy={POLICY} {one}" for one in options]
+    steps += [f"--permanent --policy={POLICY} {option}" for option in options]
     if "filter_FORWARD_POLICIES" not in chains:  # firewalld 1
         return f"run `{_script(steps)}`, then restart the containers, as the reload removes their rules of iptables"
     # Since firewalld 2, ANY stands only for the zones to which an interface or a source is bound.
@@ -32,7 +32,7 @@ def advice(ranges: Sequence[Cidr], chains: Collection[str]) -> str:
             f"for one in $(firewall-cmd --list-{kind}s); do firewall-cmd {zone} --add-{kind}=$one; done"
             for kind in ("service", "port")
         ]
-    steps += [f"{zone} {' '.join(f'--add-source={one}' for one in ranges)}"]
+    steps += [f"{zone} {' '.join(f'--add-source={cidr}' for cidr in ranges)}"]
     return f"run `{_script(steps, *copies)}`"
 
 

@@ -46,7 +46,10 @@ GATEWAYS = {4: parse_address("169.254.1.1"), 6: parse_address("fe80::1")}
 BITS = {4: 32, 6: 128}
 EVERYWHERE = {4: parse_cidr("0.0.0.0/0"), 6: Cidr(0, 0)}
 
-ALIAS, GROUP_ATTRIBUTE, NAMESPACE_DESCRIPTOR = 20, 27, 28
+ALIAS = 20
+GROUP_ATTRIBUTE = 27
+NAMESPACE_DESCRIPTOR = 28
+
 DATA, PEER = 2, 1
 """The attribute in `links.INFO` for the settings of a kind, and that of a veth's other end."""
 ON_LINK = 0x4

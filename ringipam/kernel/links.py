@@ -24,16 +24,37 @@ from ringipam.kernel.netlink import (
     number_in,
 )
 
-NEW_LINK, DELETE_LINK, GET_LINK = 16, 17, 18
+NEW_LINK = 16
+DELETE_LINK = 17
+GET_LINK = 18
+
+MAC = 1
 NAME = 3
-MAC, MTU, PARENT, MASTER, INFO, FAMILIES, PARENT_NAMESPACE, PERMANENT_MAC = 1, 4, 5, 10, 18, 26, 37, 54
+MTU = 4
+PARENT = 5
+MASTER = 10
+INFO = 18
+FAMILIES = 26
+PARENT_NAMESPACE = 37
+PERMANENT_MAC = 54
+
 KIND = 1
 """An attribute in `INFO`."""
-SETTINGS, PROXY_ARP, PROMOTE_SECONDARIES = 1, 3, 20
-"""The attribute for the settings of IPv4 in `FAMILIES`, and two of them."""
-SET_NEIGHBOUR_TABLE, TABLE_NAME, PARAMETERS, OF_DEVICE, PROXY_DELAY = 67, 1, 6, 1, 13
-"""A request, two of its attributes, and two of the parameters (linux/neighbour.h)."""
-UP, LOOPBACK, RUNNING, NOARP = 0x1, 0x8, 0x40, 0x80
+SETTINGS = 1
+"""The attribute for the settings of IPv4 in `FAMILIES`."""
+PROXY_ARP, PROMOTE_SECONDARIES = 3, 20
+"""Two of those settings."""
+SET_NEIGHBOUR_TABLE = 67
+TABLE_NAME, PARAMETERS = 1, 6
+"""Two attributes of that request (linux/neighbour.h)."""
+OF_DEVICE, PROXY_DELAY = 1, 13
+"""Two of the parameters."""
+
+UP = 0x1
+LOOPBACK = 0x8
+RUNNING = 0x40
+NOARP = 0x80
+
 ETHERNET = 1
 HEAD = struct.Struct("=BxHiII")
 """struct ifinfomsg: family, type, index, flags, and which flags to change."""
@@ -164,7 +185,7 @@ def _read(entry: bytes) -> Link:
     is_ethernet = hardware == ETHERNET and not flags & (LOOPBACK | NOARP)
     parent = 0 if PARENT_NAMESPACE in told else number_in(told, PARENT)
     master, mtu = number_in(told, MASTER), number_in(told, MTU)
-    macs = frozenset(told[one].hex(":") for one in (MAC, PERMANENT_MAC) if one in told)
+    macs = frozenset(told[field].hex(":") for field in (MAC, PERMANENT_MAC) if field in told)
     peer_netns_id = number_in(told, PARENT_NAMESPACE) if PARENT_NAMESPACE in told else None
     return Link(index, kind, is_ethernet, flags & RUNNING != 0, master, mtu, parent, macs, peer_netns_id)
 

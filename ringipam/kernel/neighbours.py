@@ -8,7 +8,11 @@ import struct
 from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, read_address
 
 GET_NEIGHBOURS = 30
-DESTINATION, LINK_ADDRESS, DEVICE = 1, 2, 8
+
+DESTINATION = 1
+LINK_ADDRESS = 2
+DEVICE = 8
+
 KNOWN = 0x02 | 0x04 | 0x08 | 0x10
 """The states reachable, stale, delay and probe: a host with this MAC address has answered."""
 HEAD = struct.Struct("=BxxxiHBB")

@@ -28,8 +28,15 @@ from ringipam.model.address import IPV4, family_of
 T = TypeVar("T")
 SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
 ERROR, DONE = 2, 3
-REQUEST, ACK, DUMP = 0x1, 0x4, 0x300
-REPLACE, EXCLUSIVE, CREATE = 0x100, 0x200, 0x400
+
+REQUEST = 0x1
+ACK = 0x4
+DUMP = 0x300
+
+REPLACE = 0x100
+EXCLUSIVE = 0x200
+CREATE = 0x400
+
 NESTED = 0x8000
 RECEIVE_BYTES = 1 << 18
 
@@ -97,7 +104,10 @@ class Netlink(WithSocket):
                 answers.append(answer)
 
 
-ADDRESSES, ROUTES, RULES = 0x10 | 0x100, 0x40 | 0x400, 0x80 | 0x40000
+ADDRESSES = 0x10 | 0x100
+ROUTES = 0x40 | 0x400
+RULES = 0x80 | 0x40000
+
 INTERFACES = 0x1 | ADDRESSES
 """What changes can be noticed of: addresses, routes, routing rules, or links and their addresses, of IPv4 and IPv6."""
 

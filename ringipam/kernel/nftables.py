@@ -37,8 +37,10 @@ NETLINK_NETFILTER, RULES = 12, 1 << 6
 GET_CHAIN, GET_GENERATION = 0xA04, 0xA10
 HEAD = bytes(4)
 """struct nfgenmsg, for all families."""
-GENERATION, COUNTERS, REFERENCES = 1, 8, 6
-"""An attribute of a generation, and the two of a chain that change without the chain."""
+GENERATION = 1
+"""An attribute of a generation."""
+COUNTERS, REFERENCES = 8, 6
+"""The two attributes of a chain that change without the chain."""
 MARK = "ringipam-"
 FAMILIES = {"ip": (4,), "ip6": (6,), "inet": (4, 6)}
 PROTOCOLS = {4: "ip", 6: "ip6"}
@@ -109,7 +111,7 @@ class KnownTables:
         before, chains = generation(), None
         with suppress(OSError), Netlink(NETLINK_NETFILTER) as netlink:
             entries = netlink.ask(GET_CHAIN, HEAD, DUMP)
-            chains = [(one[0], attributes(one, len(HEAD)) | {COUNTERS: b"", REFERENCES: b""}) for one in entries]
+            chains = [(entry[0], attributes(entry, len(HEAD)) | {COUNTERS: b"", REFERENCES: b""}) for entry in entries]
         if chains is None or chains != self._chains:
             self._found = _tables()
             self._chains = chains if before is not None and before == generation() else None
@@ -122,7 +124,7 @@ def admit(opening: Opening, tables: KnownTables | None = None) -> dict[Table, Cl
     for table in (tables or _tables)():
         text = ""
         parts = [opening.of_family(family) for family in FAMILIES[table.family]]
-        inside = [one for part in parts for one in part.ranges]
+        inside = [cidr for part in parts for cidr in part.ranges]
         try:
             text = _listed(table)
             commands: list[Json] = []
@@ -133,7 +135,7 @@ def admit(opening: Opening, tables: KnownTables | None = None) -> dict[Table, Cl
                 commands += _commands(chain, f"{MARK}{opening.port} ", first, last)
             _change(commands)
         except OSError as error:
-            pairs = [(one, to) for one in inside for to in inside if one.family == to.family]
+            pairs = [(source, to) for source in inside for to in inside if source.family == to.family]
             if not HAS_OWNER.search(text):
                 closed[table] = Closed(str(error), _advice(table, text, pairs))
             elif not _is_open(table, text, pairs):
@@ -146,7 +148,7 @@ def firewalld_advice(ranges: Sequence[Cidr]) -> str:
     if FIREWALLD not in _tables():
         return ""
     text = _listed(FIREWALLD)
-    is_open = _is_open(FIREWALLD, text, [(one, None) for one in ranges])
+    is_open = _is_open(FIREWALLD, text, [(cidr, None) for cidr in ranges])
     return "" if is_open else firewalld.advice(ranges, dict(CHAIN.findall(text)))
 
 
@@ -179,7 +181,9 @@ def _is_open(table: Table, text: str, pairs: Sequence[tuple[Cidr, Cidr | None]])
 def _advice(table: Table, text: str, pairs: Sequence[tuple[Cidr, Cidr]]) -> str:
     if table == FIREWALLD:
         return firewalld.advice(list(dict(pairs)), dict(CHAIN.findall(text)))
-    rules = (f"{PROTOCOLS[one.family]} saddr {one} {PROTOCOLS[to.family]} daddr {to} accept" for one, to in pairs)
+    rules = (
+        f"{PROTOCOLS[source.family]} saddr {source} {PROTOCOLS[to.family]} daddr {to} accept" for source, to in pairs
+    )
     return f"let its forward chain begin with `{'; '.join(rules)}`"
 
 
@@ -251,7 +255,10 @@ def _rules(table: Table, hook: str, wanted: Opening, internal: Sequence[str]) ->
         return []
 
     def containers(field: str) -> list[Json]:
-        return [_within(field, wanted.ranges), *([_within(field, wanted.unrouted, "!=")] if wanted.unrouted else [])]
+        matches = [_within(field, wanted.ranges)]
+        if wanted.unrouted:
+            matches.append(_within(field, wanted.unrouted, "!="))
+        return matches
 
     def interfaces(**names: str) -> list[Json]:
         return [_match({"meta": {"key": key}}, name) for key, name in names.items()]
@@ -346,8 +353,8 @@ def _field(field: str, family: int) -> Json:
     return {"payload": {"protocol": PROTOCOLS[family], "field": field}}
 
 
-def _prefix(one: Cidr) -> Json:
-    return {"prefix": {"addr": address_text(one.start), "len": one.prefix_len}}
+def _prefix(cidr: Cidr) -> Json:
+    return {"prefix": {"addr": address_text(cidr.start), "len": cidr.prefix_len}}
 
 
 def _match(left: object, right: object, operator: str = "==") -> Json:

@@ -74,8 +74,8 @@ def ping_all(source: int, pings: Collection[Ping], longer_s: float = 0.0) -> dic
             while waiting and (left_s := end_s - time.monotonic()) > 0 and select.select([opened], [], [], left_s)[0]:
                 with suppress(struct.error, IndexError, BlockingIOError):  # it is too short, or damaged
                     packet, sender = opened.recvfrom(256)
-                    outcome, its, number = _read(family, packet)
-                    if outcome is not None and its == identifier and number in waiting:
+                    outcome, echoed_identifier, number = _read(family, packet)
+                    if outcome is not None and echoed_identifier == identifier and number in waiting:
                         found[waiting.pop(number)] = Reply(outcome, parse_address(sender[0].partition("%")[0]))
 
         opened.bind((address_text(source), 0))
@@ -98,7 +98,8 @@ def answering(source: int, targets: Collection[int]) -> set[int]:
     The answers are read from the wire, before the kernel finds that it has no use for them.
     """
     family, identifier = family_of(source), int.from_bytes(os.urandom(2))
-    end, size = HEADER_BYTES[family], 4 if family == 4 else 16  # both headers end with the two addresses
+    end = HEADER_BYTES[family]  # both headers end with the two addresses
+    size = 4 if family == 4 else 16
     found: set[int] = set()
     with (
         socket.socket(family_number(source), socket.SOCK_RAW, PROTOCOLS[family]) as sender,
@@ -115,8 +116,8 @@ def answering(source: int, targets: Collection[int]) -> set[int]:
             while found < {*targets} and select.select([wire], [], [], max(0, end_s - time.monotonic()))[0]:
                 packet = wire.recv(256)
                 with suppress(struct.error):  # it is too short
-                    kind, _, _, its, _ = ICMP.unpack_from(packet, end)
-                    if (kind, its) == (ECHO_REPLY[family], identifier):
+                    kind, _, _, echoed_identifier, _ = ICMP.unpack_from(packet, end)
+                    if (kind, echoed_identifier) == (ECHO_REPLY[family], identifier):
                         found.add(read_address(packet[end - 2 * size : end - size]))
                 if time.monotonic() > end_s:
                     break

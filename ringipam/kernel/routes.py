@@ -46,18 +46,35 @@ BACKSTOP = METRIC + 1
 """The metric of an `unreachable` route behind each route into a tunnel. The kernel deletes the routes of an interface
 that goes, as when `wireguard-go` ends with the service. The default route would then carry the packets unencrypted."""
 
-NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
+NEW_ROUTE = 24
+DELETE_ROUTE = 25
+GET_ROUTE = 26
+
 SECONDARY = 0x1
 """The flag of an IPv4 address whose network the interface has already."""
 FAMILIES = socket.AF_INET, socket.AF_INET6
 SO_RCVBUFFORCE = 33
-DESTINATION, DEVICE, GATEWAY, PRIORITY, SOURCE, METRICS, HOPS, TABLE, VIA = 1, 4, 5, 6, 7, 8, 9, 15, 18
+
+DESTINATION = 1
+DEVICE = 4
+GATEWAY = 5
+PRIORITY = 6
+SOURCE = 7
+METRICS = 8
+HOPS = 9
+TABLE = 15
+VIA = 18
+
 SENDER, ARRIVAL = 2, 3
 """The attributes with which a lookup asks about a forwarded packet: its source, and its device."""
 MTU = 2
 """An attribute in `METRICS`."""
 MAIN = 254
-UNICAST, LOCAL, UNREACHABLE = 1, 2, 7
+
+UNICAST = 1
+LOCAL = 2
+UNREACHABLE = 7
+
 LINK, NOWHERE = 253, 255
 """Scopes. `NOWHERE` deletes a route of any scope."""
 
@@ -165,7 +182,9 @@ class NetworkChanges(Changes):
         """
         if (received := self._receive()) is None:
             raise BufferError
-        found, port, has_any = Notices([], set(), set()), own.port, False
+        found = Notices([], set(), set())
+        port = own.port
+        has_any = False
         for data in received:
             for kind, _, entry in messages(data):
                 if kind not in (NEW_ROUTE, DELETE_ROUTE):
@@ -173,7 +192,8 @@ class NetworkChanges(Changes):
                     found.take(kind, entry)
                 elif not port or HEADER.unpack_from(data)[4] != port:
                     has_any = True
-                    found.routes.extend([(kind == NEW_ROUTE, _read(entry))] if entry[TABLE_AT] == MAIN else ())
+                    if entry[TABLE_AT] == MAIN:
+                        found.routes.append((kind == NEW_ROUTE, _read(entry)))
         return found if has_any else None
 
 
@@ -202,7 +222,12 @@ class RouteChanges(Changes):
 def _read(entry: bytes) -> Route:
     family, length, _, _, _, owner, _, kind, _ = HEAD.unpack_from(entry)
     told = attributes(entry, HEAD.size)
-    start = read_address(told[DESTINATION]) if DESTINATION in told else IPV4 if family == socket.AF_INET else 0
+    if DESTINATION in told:
+        start = read_address(told[DESTINATION])
+    elif family == socket.AF_INET:
+        start = IPV4
+    else:
+        start = 0
     device = 0 if kind == UNREACHABLE else number_in(told, DEVICE)
     if hops := told.get(HOPS):
         size, _, _, device = HOP.unpack_from(hops)
@@ -264,7 +289,7 @@ def parts_elsewhere(netlink: Netlink, within: Cidr) -> list[Range]:
     """Return the parts of a network that have a more specific route, which is not ours. It reads all routes."""
     found = routes(netlink, 0, [family_number(within.start)])
     foreign = (route.destination for route in found if route.protocol != PROTOCOL)
-    return [one.range for one in foreign if one.prefix_len > within.prefix_len and one.start in within.range]
+    return [cidr.range for cidr in foreign if cidr.prefix_len > within.prefix_len and cidr.start in within.range]
 
 
 def reaches_elsewhere(netlink: Netlink, address: int, within: Cidr) -> bool:

@@ -9,8 +9,17 @@ from ringipam.kernel.netlink import DUMP, Netlink, attributes, family_number, nu
 from ringipam.model.address import Cidr
 
 GET_RULE = 34
-DESTINATION, SOURCE, PRIORITY, TABLE = 1, 2, 6, 15
-LOOKUP, BLACKHOLE, UNREACHABLE, PROHIBIT = 1, 6, 7, 8
+
+DESTINATION = 1
+SOURCE = 2
+PRIORITY = 6
+TABLE = 15
+
+LOOKUP = 1
+BLACKHOLE = 6
+UNREACHABLE = 7
+PROHIBIT = 8
+
 INVERT = 0x2
 USUAL_TABLES = (253, 254, 255)
 """The tables default, main and local."""

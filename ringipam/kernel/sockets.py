@@ -13,14 +13,21 @@ from typing import NamedTuple
 from ringipam.kernel.netlink import DUMP, Netlink, read_address
 from ringipam.kernel.shortage import process_directories
 
-NETLINK_SOCK_DIAG, TCPDIAG_GETSOCK, SOCK_DIAG_BY_FAMILY = 4, 18, 20
+NETLINK_SOCK_DIAG = 4
+TCPDIAG_GETSOCK = 18
+SOCK_DIAG_BY_FAMILY = 20
+
 REQUEST = struct.Struct("=BBBxI48x")
 """struct inet_diag_req_v2: family, protocol, extensions, states, and the socket, of which nothing is known."""
 TCP_REQUEST = struct.Struct("=4x48xI4x")
 """struct inet_diag_req: only the states. It asks for both families, so the kernel reads its large table only once."""
 ANSWER = struct.Struct("=B3x4x16s16s12x16xI")
 """struct inet_diag_msg: only the family, the local address, the remote one and the inode."""
-SYN_RECEIVED, TIME_WAIT, NEW_SYN_RECEIVED = 3, 6, 12
+
+SYN_RECEIVED = 3
+TIME_WAIT = 6
+NEW_SYN_RECEIVED = 12
+
 LISTEN = 1 << 10
 STATES = 0xFFFFFFFF & ~(1 << SYN_RECEIVED | 1 << TIME_WAIT | 1 << NEW_SYN_RECEIVED)
 """Without connections that are over, or that a flood could begin."""
@@ -67,10 +74,11 @@ def connected_addresses(netlink: Netlink) -> set[int]:
 
 def _sockets(netlink: Netlink, protocol: int, states: int) -> Iterator[tuple[bytes, bytes, int]]:
     """Yield the local address, the remote one and the inode of each socket."""
-    questions = [(SOCK_DIAG_BY_FAMILY, REQUEST.pack(one, protocol, 0, states)) for one in SIZES]
-    for kind, question in (
-        [(TCPDIAG_GETSOCK, TCP_REQUEST.pack(states))] if protocol == socket.IPPROTO_TCP else questions
-    ):
+    if protocol == socket.IPPROTO_TCP:
+        questions = [(TCPDIAG_GETSOCK, TCP_REQUEST.pack(states))]
+    else:
+        questions = [(SOCK_DIAG_BY_FAMILY, REQUEST.pack(family, protocol, 0, states)) for family in SIZES]
+    for kind, question in questions:
         try:
             entries = netlink.ask(kind, question, DUMP)
         except FileNotFoundError as error:
@@ -84,7 +92,9 @@ def processes_of(inodes: Collection[int]) -> dict[int, str]:
     """Return the process that has each socket, as `NAME (PID)`. It reads the file descriptors of all processes."""
     wanted = {f"socket:[{inode}]": inode for inode in inodes}
     found: dict[int, str] = {}
-    for process in process_directories() if wanted else ():
+    if not wanted:
+        return found
+    for process in process_directories():
         with suppress(OSError):  # it has ended
             for descriptor in (process / "fd").iterdir():
                 with suppress(FileNotFoundError):  # it was closed

@@ -47,14 +47,34 @@ KEY_BYTES = 32
 WAIT_S = 5.0
 MISSING = f"the kernel has no WireGuard: install {PROGRAM}"
 
-NETLINK_GENERIC, CONTROL, GET_FAMILY, FAMILY_ID, FAMILY_NAME = 16, 16, 3, 1, 2
+NETLINK_GENERIC = 16
+CONTROL = 16
+GET_FAMILY = 3
+FAMILY_ID = 1
+FAMILY_NAME = 2
+
 GET_DEVICE, SET_DEVICE = 0, 1
-NAME, PRIVATE_KEY, PUBLIC_KEY, PORT, PEERS = 2, 3, 4, 6, 8
-"""The attributes of a device."""
-KEY, FLAGS, ENDPOINT, KEEPALIVE, HANDSHAKE, ALLOWED = 1, 3, 4, 5, 6, 9
-"""The attributes of a peer."""
-FAMILY, ADDRESS, LENGTH = 1, 2, 3
-"""The attributes of an allowed prefix."""
+
+# The attributes of a device.
+NAME = 2
+PRIVATE_KEY = 3
+PUBLIC_KEY = 4
+PORT = 6
+PEERS = 8
+
+# The attributes of a peer.
+KEY = 1
+FLAGS = 3
+ENDPOINT = 4
+KEEPALIVE = 5
+HANDSHAKE = 6
+ALLOWED = 9
+
+# The attributes of an allowed prefix.
+FAMILY = 1
+ADDRESS = 2
+LENGTH = 3
+
 REMOVE = 1
 SHORT = struct.Struct("=H")
 PREFIXES_MAX, MESSAGE_BYTES = 500, 32_000
@@ -170,18 +190,20 @@ class _InKernel(Device):
     backend = KERNEL
 
     def read(self) -> State:
-        key, port, peers = b"", 0, dict[bytes, Peer]()
+        key = b""
+        port = 0
+        peers: dict[bytes, Peer] = {}
         for answer in self._ask(GET_DEVICE, [b""], DUMP):  # a peer can go on in the next answer
             told = attributes(answer, 4)
             key, port = told.get(PUBLIC_KEY, key), number_in(told, PORT) or port
             for _, entry in each_attribute(told.get(PEERS, b"")):
-                its = attributes(entry, 0)
-                peer = peers.setdefault(its[KEY], Peer())
-                if HANDSHAKE in its:
-                    peer.handshake_s = struct.unpack_from("=q", its[HANDSHAKE])[0]
-                if ENDPOINT in its:
-                    peer.endpoint = _read_endpoint(its[ENDPOINT])
-                peer.allowed.update(_read_prefix(one) for _, one in each_attribute(its.get(ALLOWED, b"")))
+                of_peer = attributes(entry, 0)
+                peer = peers.setdefault(of_peer[KEY], Peer())
+                if HANDSHAKE in of_peer:
+                    peer.handshake_s = struct.unpack_from("=q", of_peer[HANDSHAKE])[0]
+                if ENDPOINT in of_peer:
+                    peer.endpoint = _read_endpoint(of_peer[ENDPOINT])
+                peer.allowed.update(_read_prefix(prefix) for _, prefix in each_attribute(of_peer.get(ALLOWED, b"")))
         return State(key, port, peers)
 
     def start(self, port: int) -> None:
@@ -207,8 +229,8 @@ def _read_prefix(told: bytes | str) -> Cidr:
     """The interface is read every few seconds, and its prefixes are mostly the same."""
     if isinstance(told, str):
         return parse_cidr(told)
-    its = attributes(told, 0)
-    return Cidr(read_address(its[ADDRESS]), its[LENGTH][0])
+    of_prefix = attributes(told, 0)
+    return Cidr(read_address(of_prefix[ADDRESS]), of_prefix[LENGTH][0])
 
 
 def _head(command: int) -> bytes:
@@ -258,7 +280,10 @@ class _InProgram(Device):
     backend = PROGRAM
 
     def read(self) -> State:
-        key, port, peers, peer = b"", 0, dict[bytes, Peer](), Peer()
+        key = b""
+        port = 0
+        peers: dict[bytes, Peer] = {}
+        peer = Peer()
         for name, value in self._ask("get=1"):
             match name:
                 case "private_key":
