@@ -429,7 +429,10 @@ class Views(Part):
             if lasting_class(held.id):
                 advice += ". If it is the router, repeat its claim"
             if is_own_gateway(held):
-                advice += ". If this host is the router, see docs/operations/warnings.md"
+                advice += (
+                    ". If this host is the router, name the gateway in its CNI configuration and release this lease,"
+                    " or create its Docker network again (docs/operations/warnings.md)"
+                )
             shown.append(ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=router))
         unleased = (at for at in self.unleased.taken if self.holders.stranger(at) and not self._is_recorded(at))
         return ConflictsReport([*shown, *map(self._stranger, unleased)])

@@ -95,6 +95,7 @@ async def test_a_broken_tombstone_is_put_away_and_logged_once(
     cni: Host, caplog: pytest.LogCaptureFixture, content: bytes | str
 ) -> None:
     """A broken tombstone is renamed and logged once, and blocks no ADD."""
+    caplog.clear()  # of what the node has logged at its start
     path = leave(cni.directory, command="ADD")
     if content != "an ADD":
         path.unlink()

@@ -110,7 +110,8 @@ class Hosts:
                 while not await relay.offers([invented], ANSWER_S):
                     pass
             if limit.cancelled_caught:
-                raise OSError(0, f"dnsmasq does not serve {relay.network}: see docs/machines.md")
+                advice = "check that it runs, and has a static dhcp-range for that subnet (docs/machines.md)"
+                raise OSError(0, f"dnsmasq does not serve {relay.network}: {advice}")
             for address, mac in lost.items():
                 relay.release(address, mac)
         return True

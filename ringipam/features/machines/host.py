@@ -221,7 +221,8 @@ class DhcpKeeper:
             config = _config(pools, served, self._hosts.directory, self._leases) if served else ""
             await self._configure(config)
         elif served and not answer.check and not find_readers(self._hosts.directory):
-            raise OSError(0, f"no dnsmasq reads {self._hosts.directory}: see docs/machines.md")
+            advice = "start one with this directory as its dhcp-hostsdir (docs/machines.md)"
+            raise OSError(0, f"no dnsmasq reads {self._hosts.directory}: {advice}")
         return await self._check({at: mac for at, mac in answer.check.items() if mac})
 
     async def _check(self, expected: dict[int, str]) -> dict[int, str]:

@@ -201,7 +201,10 @@ class _Blocks:
         for name, pool in self._daemon.plan()["plan"].get("pool", {}).items():
             if (subnet := parse_cidr(pool["cidr"])).family == 6 and self.networks.of(subnet.start) == network:
                 return block_length(subnet), name
-        raise RequestError(f"the network {network} has no subnet of IPv6: leave out --ipv6, or see docs/networks.md")
+        raise RequestError(
+            f"the network {network} has no subnet of IPv6: leave out --ipv6, or add a pool of IPv6 to the network's"
+            " subnets in the address plan (docs/networks.md)"
+        )
 
     def _pool(self, name: str) -> Cidr:
         pools = self._daemon.plan()["plan"].get("pool", {})

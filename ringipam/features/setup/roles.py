@@ -36,7 +36,10 @@ def choose(name: str, wanted: Sequence[Cidr], answers: Sequence[Answer]) -> Role
     rings = {hello.cluster: (endpoint, hello) for endpoint, hello in greeted.items() if hello.cluster}
     if len(rings) > 1:
         hosts = " and ".join(endpoint for endpoint, _ in rings.values())
-        raise RequestError(f"{hosts} belong to different rings: see 'Two rings' in docs/operations.md")
+        raise RequestError(
+            f"{hosts} belong to different rings: name only hosts of the ring that this host shall join"
+            " (to merge the rings: docs/operations/two-rings.md)"
+        )
     for endpoint, hello in rings.values():
         if not {*wanted} <= {*hello.ranges}:
             raise RequestError(

@@ -21,7 +21,7 @@ from ringipam.kernel.programs import output_of
 from ringipam.model.address import Cidr, parse_cidr
 
 STUCK = "containers do not reach the outside"
-ADVICE = "let the containers' subnet pass there (docs/routes.md#a-policy-of-drop)"
+ADVICE = "add a rule there that accepts the containers' subnet and its answers (docs/routes.md#a-policy-of-drop)"
 LEGACY_TABLES = {4: Path("/proc/net/ip_tables_names"), 6: Path("/proc/net/ip6_tables_names")}
 LAST_RULE = re.compile(r"^\t\t(counter (packets \d+ bytes \d+ )?)?(drop|reject)\b.*$", re.MULTILINE)
 DENIES = "DROP", "REJECT"
