@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import shutil
+import threading
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
-from functools import partial
 from math import inf
+from typing import TypeVar, TypeVarTuple
 
 import trio
 
@@ -22,8 +23,35 @@ LOOK_S = 5.0
 """How often the rules of iptables-legacy are checked, and how soon an error is tried again."""
 IDLE_SHARE = 4
 """If nftables change all the time, the pause between two looks is this many times as long as a look."""
+STOP_S = 3.0
+"""How long a host that stops waits for a change of the rules. A firewall program can hang on its lock."""
 
-in_thread = partial(in_worker, abandon_on_cancel=True)
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
+
+
+async def in_thread(function: Callable[[*Ts], T], *arguments: *Ts) -> T:
+    """When cancelled, wait for `function`. In a user's program, it would else write rules after the host has closed."""
+    working = threading.Lock()
+    is_cancelled = False
+
+    def work() -> T:
+        with working:
+            if is_cancelled:
+                raise InterruptedError("the host has stopped")
+            return function(*arguments)
+
+    def wait_for_work() -> None:
+        if working.acquire(timeout=STOP_S):
+            working.release()
+
+    try:
+        return await in_worker(work, abandon_on_cancel=True)
+    except trio.Cancelled:
+        is_cancelled = True
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(wait_for_work)
+        raise
 
 
 class Iptables:
@@ -117,7 +145,8 @@ class Firewalls:
 
     async def keep_iptables(self) -> None:
         """Add what is missing, until cancelled."""
-        await self._keep("firewall", partial(in_thread, Iptables().admit))
+        iptables = Iptables()
+        await self._keep("firewall", lambda wanted: in_thread(iptables.admit, wanted))
 
     async def keep_nftables(self) -> None:
         """Add what is missing, until cancelled. Docker writes a chain anew for each container."""
