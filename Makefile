@@ -87,12 +87,13 @@ check: lint      ## run the checks and the tests of the safety rules
 	$(PY) -m pytest -q --numprocesses $$(nproc) -p no:schemathesis -m 'not slow' --hypothesis-profile quick \
 		$(QUICK:%=tests/core/%.py) tests/ring tests/test_lease.py tests/test_layout.py
 
-lint: env        ## check style, types and layers, and that no test drops a refusal
+lint: env        ## check style, plain code, types and layers, and that no test drops a refusal
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/mypy
 	$(VENV)/bin/lint-imports
 	$(PY) tests/dropped_answers.py
+	$(PY) tests/plain_code.py
 
 types: env       ## write the types of the library, after a change of a request, a report or `Config`
 	$(PY) -m packages.stubs

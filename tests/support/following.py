@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from ringipam.core.wire.members import Tunnel
-from ringipam.features.routes.entries import Entries, Leg
+from ringipam.features.routes.entries import Entries, NextHop
 from ringipam.features.routes.requests import FindRoutes, TunnelHost
 from ringipam.features.routes.table import RouteTable
 from ringipam.features.routes.tunnel_peers import Peers
@@ -22,7 +22,7 @@ class Follower:
         self.on_pause: Callable[[], None] = lambda: None
         self.table = RouteTable(netlink, self._pause, lambda: True)
         self.entries = Entries("me", self.table)
-        self.entries.reframe(lambda host, *_: Leg((devices[host], None)), [])
+        self.entries.replan(lambda host, *_: NextHop((devices[host], None)), [])
         self.peers = Peers()
         self._owners: dict[Cidr, str] = {}
         self._hosts = [TunnelHost(name, name, "", Tunnel(1, 6783, key_of(name)), True) for name in devices]

@@ -1,7 +1,7 @@
 """Says which route each prefix gets on this host, or why it gets none. It does no I/O.
 
-As in a router, a prefix is resolved in two steps: the ring names its host, and the plan has the *leg* to that host. A
-prefix is due if either has changed. Only due prefixes are passed on to the table (table.py).
+As in a router, a prefix is resolved in two steps: the ring names its host, and the plan has the next hop to that host.
+A prefix is due if either has changed. Only due prefixes are passed on to the table (table.py).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Entry(NamedTuple):
     reason: str = ""
 
 
-class Leg(NamedTuple):
+class NextHop(NamedTuple):
     """How packets go to another host."""
 
     hop: tuple[int, int | None] | None
@@ -33,22 +33,22 @@ class Leg(NamedTuple):
     is_tunnelled: bool = False
 
 
-Legs = Callable[[str, tuple[int, ...], int], Leg | None]
-"""Returns the leg to a host with these next hops, for a family of addresses. None if this host routes nothing there."""
+FindNextHop = Callable[[str, tuple[int, ...], int], NextHop | None]
+"""Chooses among the next hops that a host publishes, for a family. None if this host routes nothing there."""
 
 
-def no_legs(_host: str, _next_hops: tuple[int, ...], _family: int) -> None:
+def no_next_hop(_host: str, _next_hops: tuple[int, ...], _family: int) -> None:
     return None
 
 
-def direct_leg(hop: tuple[int, int] | None, host: str, next_hops: tuple[int, ...], family: int) -> Leg:
+def direct_next_hop(hop: tuple[int, int] | None, host: str, next_hops: tuple[int, ...], family: int) -> NextHop:
     if hop is not None:
-        return Leg(hop)
+        return NextHop(hop)
     if next_hops:
         where = f"{host} ({', '.join(map(address_text, next_hops))}) is on no IPv{family} network of this host"
-        return Leg(None, f"{where}: run `ringipam tunnels on`, or see docs/routes.md")
+        return NextHop(None, f"{where}: run `ringipam tunnels on`, or see docs/routes.md")
     why = f"{host} keeps no routes itself, or knows no other host at an address in its own network"
-    return Leg(None, f"{why}: for hosts in different networks, run `ringipam tunnels on`, or see docs/routes.md")
+    return NextHop(None, f"{why}: for hosts in different networks, run `ringipam tunnels on`, or see docs/routes.md")
 
 
 class Entries:
@@ -61,8 +61,8 @@ class Entries:
         """Prefix without a route → its host."""
         self.due: set[Cidr] = set()
         """The prefixes that the table has yet to hear of."""
-        self._find_leg: Legs = no_legs
-        self._legs: dict[tuple[str, tuple[int, ...], int], Leg | None] = {}
+        self._find_next_hop: FindNextHop = no_next_hop
+        self._resolved: dict[tuple[str, tuple[int, ...], int], NextHop | None] = {}
         self._bridges: Sequence[tuple[Cidr, int]] | None = None
 
     def take(self, answer: FoundRoutes) -> dict[Cidr, str]:
@@ -79,15 +79,15 @@ class Entries:
         self.due.update(moved)
         return moved
 
-    def reframe(self, find_leg: Legs, bridges: Sequence[tuple[Cidr, int]] | None) -> None:
+    def replan(self, find_next_hop: FindNextHop, bridges: Sequence[tuple[Cidr, int]] | None) -> None:
         """Take how this host reaches others, and its subnets with their devices. None: own prefixes get no routes."""
-        legs = {key: find_leg(*key) for key in self._legs}
-        if hosts := {key[0] for key in legs if legs[key] != self._legs[key]}:
+        resolved = {key: find_next_hop(*key) for key in self._resolved}
+        if hosts := {key[0] for key in resolved if resolved[key] != self._resolved[key]}:
             self.due.update(prefix for prefix, host, _ in self.others.values() if host in hosts)
         if bridges != self._bridges:
             self.due.update(self.own)
-        self._find_leg = find_leg
-        self._legs = legs
+        self._find_next_hop = find_next_hop
+        self._resolved = resolved
         self._bridges = bridges
 
     def pass_on(self, prefix: Cidr) -> None:
@@ -95,16 +95,17 @@ class Entries:
         self.lacking.pop(prefix, None)
         if prefix in self.own and self._bridges is not None:
             self._table.want(prefix, self._exported(prefix).route)
-        elif (owner := self.others.get(prefix)) and (leg := self._leg(owner)):
-            self._table.want(prefix, Route(prefix, *leg.hop) if leg.hop else None, is_tunnelled=leg.is_tunnelled)
-            if leg.reason:
+        elif (owner := self.others.get(prefix)) and (next_hop := self._next_hop(owner)):
+            route = Route(prefix, *next_hop.hop) if next_hop.hop else None
+            self._table.want(prefix, route, is_tunnelled=next_hop.is_tunnelled)
+            if next_hop.reason:
                 self.lacking[prefix] = owner.host
         else:
             self._table.unwant(prefix)
         self.due.discard(prefix)
 
     def hosts_without_routes(self, *, is_exported: bool) -> set[str]:
-        """Return the hosts of the prefixes that have no leg, or whose route the kernel refuses."""
+        """Return the hosts of the prefixes that have no next hop, or whose route the kernel refuses."""
         refused = self._table.refused
         if is_exported:
             return set() if self.own.isdisjoint(refused) else {self._name}
@@ -115,13 +116,15 @@ class Entries:
 
     def of_others(self) -> Iterator[Entry]:
         for prefix in sorted(self.others, key=_order):
-            if leg := self._leg(owner := self.others[prefix]):
-                yield Entry(prefix, owner.host, Route(prefix, *leg.hop) if leg.hop else None, leg.reason)
+            owner = self.others[prefix]
+            if next_hop := self._next_hop(owner):
+                route = Route(prefix, *next_hop.hop) if next_hop.hop else None
+                yield Entry(prefix, owner.host, route, next_hop.reason)
 
-    def _leg(self, owner: PrefixOwner) -> Leg | None:
-        if (key := (owner.host, owner.next_hops, owner.prefix.family)) not in self._legs:
-            self._legs[key] = self._find_leg(*key)
-        return self._legs[key]
+    def _next_hop(self, owner: PrefixOwner) -> NextHop | None:
+        if (key := (owner.host, owner.next_hops, owner.prefix.family)) not in self._resolved:
+            self._resolved[key] = self._find_next_hop(*key)
+        return self._resolved[key]
 
     def _exported(self, prefix: Cidr) -> Entry:
         """If a bridge has such a range, its route leads there."""

@@ -21,7 +21,7 @@ from math import inf
 import trio
 
 from ringipam.errors import RingIpamError
-from ringipam.features.routes.entries import Entries, Entry, Leg
+from ringipam.features.routes.entries import Entries, Entry, NextHop
 from ringipam.features.routes.firewalls import Firewalls
 from ringipam.features.routes.foreign import LOOK_S
 from ringipam.features.routes.observers import Observers
@@ -224,7 +224,7 @@ class RouteKeeper:
         if plan.ranges != self._plan.ranges:
             self._table.is_stale = True
         self._plan = plan
-        self._entries.reframe(plan.legs, plan.bridges)
+        self._entries.replan(plan.find_next_hop, plan.bridges)
         self.firewalls.want(plan.opening)
         self._publish(plan.routing)
 
@@ -280,7 +280,7 @@ class RouteKeeper:
         if self.mode == "off":
             await self.observers.ask(is_telling=False)
             reason = "this host runs with --routes off, or may not change routes"
-            self._entries.reframe(lambda *_: Leg(None, reason), None)
+            self._entries.replan(lambda *_: NextHop(None, reason), None)
         entries = list(self._entries.of_own() if self.mode == "export" else self._entries.of_others())
         entries += (Entry(prefix, host, None) for shown in self._host.published_routes for prefix, host in shown())
         shown = [route_report(entry, self._table.refused) async for entry in paced(entries, trio.lowlevel.checkpoint)]

@@ -1,12 +1,12 @@
 """Decides what this host's routes, firewalls and tunnel should be. It does no I/O: observers.py gives it values.
 
     for the node        this host's next hops, and the networks that it shares with other hosts
-    for the routes      the leg to each host: a gateway on a shared network, the tunnel, or the reason why there is none
+    for the routes      the next hop to each host: a gateway on a shared network, the tunnel, or why there is none
     for the firewalls   between which addresses, and on which interfaces, packets pass
     for the tunnel      the endpoints of each host, and the MTU (tunnel_paths.py)
 
-A plan has no prefixes, so it stays the same while addresses move between hosts. While the tunnels are on, no leg may be
-direct, and this host may publish no next hop: packets would travel unencrypted.
+A plan has no prefixes, so it stays the same while addresses move between hosts. While the tunnels are on, no route may
+be direct, and this host may publish no next hop: packets would travel unencrypted.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from ringipam.features.routes.entries import Leg, Legs, direct_leg, no_legs
+from ringipam.features.routes.entries import FindNextHop, NextHop, direct_next_hop, no_next_hop
 from ringipam.features.routes.requests import FoundRoutes
 from ringipam.features.routes.tunnel_paths import Paths, find_paths
 from ringipam.features.routes.ways import LINK_LOCAL, Ways, literal, networks_of, own_next_hops
@@ -73,7 +73,7 @@ class TunnelEnd(NamedTuple):
 class Plan(NamedTuple):
     ranges: tuple[Sequence[Cidr], Sequence[Cidr]] = (), ()
     """The ring's ranges, and the retired ones among them."""
-    legs: Legs = no_legs
+    find_next_hop: FindNextHop = no_next_hop
     bridges: Sequence[tuple[Cidr, int]] | None = None
     """This host's subnets in the ranges, with their devices. None if its own prefixes get no routes."""
     opening: Opening | None = None
@@ -118,7 +118,7 @@ class Planner(NamedTuple):
         is_certain = not is_learning or opening.devices or (ring.has_own and not ring.found.peers)
         return Plan(
             ranges=(ring.found.ranges, ring.found.retired),
-            legs=self._legs(observed, tunnel),
+            find_next_hop=self._next_hop_finder(observed, tunnel),
             bridges=subnets if hosts else None,
             opening=opening if is_certain else None,
             routing=_routing(observed, opening),
@@ -126,14 +126,14 @@ class Planner(NamedTuple):
             is_alone=all((way := ways.to(host)) and way.is_local for host in hosts),
         )
 
-    def _legs(self, observed: Observed, tunnel: TunnelEnd) -> Legs:
+    def _next_hop_finder(self, observed: Observed, tunnel: TunnelEnd) -> FindNextHop:
         if observed.ring.is_tunnelled:  # without an interface the routes are `unreachable`, and never direct
             problem = "" if tunnel.number else f"this host has no tunnel: {tunnel.problem}"
-            leg = Leg((tunnel.number, None), problem, is_tunnelled=True)
-            return lambda *_: leg
+            next_hop = NextHop((tunnel.number, None), problem, is_tunnelled=True)
+            return lambda *_: next_hop
         if self.mode == "direct":
-            return lambda host, hops, family: direct_leg(observed.ways.next_hop(hops, family), host, hops, family)
-        return no_legs
+            return lambda host, hops, family: direct_next_hop(observed.ways.next_hop(hops, family), host, hops, family)
+        return no_next_hop
 
     def _opening(self, observed: Observed, tunnel: str) -> Opening:
         ring, _, hosts, ways = observed

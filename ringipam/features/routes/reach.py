@@ -301,7 +301,7 @@ def _lost_here(netlink: Netlink, target: int, replies: Mapping[Ping, Reply]) -> 
     if reply.outcome is Outcome.UNREACHABLE and _is_tunnel(way):
         return "no tunnel leads there: see `ringipam tunnels`"
     if reply.outcome is Outcome.REJECTED:
-        return "the firewall of this host rejects the packets: see docs/routes.md"
+        return "the firewall of this host rejects the packets: accept the cluster's ranges there (docs/routes.md)"
     return f"the next hop does not answer on {socket.if_indextoname(way.device)}: see `ringipam peers`"
 
 
