@@ -171,10 +171,11 @@ def _of_xlsx(data: bytes, name: str) -> Iterator[Sheet]:
 def _sheet_files(archive: zipfile.ZipFile) -> dict[str, str]:
     """Return the file of each sheet in an XLSX archive, by the sheet's title. openpyxl does not tell it."""
     from defusedxml.ElementTree import fromstring
+    from openpyxl.xml.constants import XLSM, XLSX, XLTM, XLTX
 
     workbook = "xl/workbook.xml"
     for part in fromstring(archive.read("[Content_Types].xml")).iterfind("{*}Override"):
-        if part.get("ContentType", "").endswith(".main+xml"):
+        if part.get("ContentType") in (XLSX, XLSM, XLTX, XLTM):
             workbook = part.get("PartName").removeprefix("/")
     folder, workbook_name = posixpath.split(workbook)
     relationships = fromstring(archive.read(posixpath.join(folder, "_rels", f"{workbook_name}.rels")))
