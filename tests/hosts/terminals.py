@@ -33,7 +33,10 @@ class Terminal:
         os.write(self._master, f"{text}\n".encode())
 
     def end(self) -> int:
-        until("the command ends", lambda: (self._read(), self._process.poll())[1] is not None, 90)
+        try:
+            until("the command ends", lambda: (self._read(), self._process.poll())[1] is not None, 90)
+        except AssertionError as error:
+            raise AssertionError(self.screen) from error
         self._read()
         os.close(self._master)
         return self._process.returncode

@@ -67,7 +67,7 @@ def run_example(hosts: Hosts, engine: str, page: str = "README.md") -> None:
         host.add_image(engine)
     printed = type_example(hosts, page, f"{engine} run")
     assert SHOWN in printed
-    assert "1 packets received" in printed[-1]
+    assert re.search("[23] packets received", printed[-1])  # the route of a new subnet takes up to half a second
 
 
 def ping(host: Debian, engine: str, network: str, address: str) -> None:
