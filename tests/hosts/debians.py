@@ -62,7 +62,7 @@ class System:
         return f"{self.suite}-{hashlib.sha256(' '.join((*BASE, *self.packages)).encode()).hexdigest()[:8]}"
 
 
-DOCKER_20 = System("bookworm", ("docker.io",))
+DOCKER_20 = System("bookworm", ("docker.io", "nftables"))  # or else apt asks whether to install nftables
 PODMAN_5 = System("trixie", ("podman", "nftables", "aardvark-dns"))
 DOCKER_28 = System(
     "forky",
