@@ -137,6 +137,11 @@ class Pledge(NamedTuple):
     epoch: int
     targets: tuple[str, ...]
 
+    @property
+    def adds_range(self) -> bool:
+        """A round without targets adds a range."""
+        return not self.targets
+
 
 class PutPledge(_Change):
     coordinator: str

@@ -145,7 +145,8 @@ class Outbox:
 
 def _unless_dropped(effect: Effect, dropped: set[str]) -> Effect:
     """Return the effect, or an error if the effect is an answer with a dropped lease."""
-    if isinstance(effect, Reply) and isinstance(answer := effect.answer, (Leased, AllLeased)):
+    if isinstance(effect, Reply) and isinstance(effect.answer, (Leased, AllLeased)):
+        answer = effect.answer
         leased = answer.leased if isinstance(answer, AllLeased) else (answer,)
         if any(given.lease.lease in dropped for given in leased):
             text = "the lease was released again before its holder was told: ask again"

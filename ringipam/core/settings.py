@@ -104,8 +104,8 @@ class Settings:
     @property
     def observes(self) -> bool:
         """Whether this host leaves it to others to form the ring."""
-        observer = self.init.mode is Mode.OBSERVER or not self.ranges
-        return observer or (self.init.mode is Mode.SEED and not any(map(self.is_called, self.init.seeds)))
+        is_observer = self.init.mode is Mode.OBSERVER or not self.ranges
+        return is_observer or (self.init.mode is Mode.SEED and not any(map(self.is_called, self.init.seeds)))
 
     def is_called(self, seed: str) -> bool:
         """Whether a name in `--init seed=…` is this host's beyond doubt.

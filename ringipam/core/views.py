@@ -202,10 +202,10 @@ class Views(Part):
         if self.possession.complete():
             default = [cidr for cidr in self.ranges.all if self._is_default(cidr)]
             own = dict(self.table.available())  # these free addresses lie in blocks, or in another subnet
-            left = not default or (
+            has_space_left = not default or (
                 not self.pools.all and any(self._usage.free_of(cidr) > own[cidr.start] for cidr in default)
             )
-            state: NodeState = "electing" if left else "no_space"
+            state: NodeState = "electing" if has_space_left else "no_space"
             return state, obstacle
         if self.possession.cluster:
             return "electing", "learning the ring from its members"
@@ -238,7 +238,8 @@ class Views(Part):
         ]
         if former:
             # One command for all, as a removal waits for every member that it does not name.
-            peers, hosts = " ".join(former), dict.fromkeys(map(name_of, former))
+            peers = " ".join(former)
+            hosts = dict.fromkeys(map(name_of, former))
             came_back = ", ".join(f"{peer} came back as {after}" for peer, after in former.items())
             found.append(
                 f"{came_back} and may have lost leases. Check that `ringipam list` on {' and on '.join(hosts)} shows"
@@ -387,7 +388,7 @@ class Views(Part):
         for member in sorted([*self.members.all(), *newcomers]):
             if member.peer == self.me or (member.standing.gone and not member.address):
                 continue
-            linked = self._links.link_to(member.peer) is not None
+            is_linked = self._links.link_to(member.peer) is not None
             ranges = [self._share(cidr, member) for cidr in self.ranges.all]
             counted = self._of_default(ranges)
             silent_s = 0 if member.health is Health.ALIVE else self.members.unreachable_s(member.peer, self.effects.now)
@@ -400,9 +401,9 @@ class Views(Part):
                     free=sum(share.free for share in counted),
                     ranges=ranges,
                     last_seen_s=silent_s,
-                    linked=linked,
-                    protocol=self._links.protocol(member.peer) if linked else None,
-                    ignored=self._links.ignored(member.peer) if linked else 0,
+                    linked=is_linked,
+                    protocol=self._links.protocol(member.peer) if is_linked else None,
+                    ignored=self._links.ignored(member.peer) if is_linked else 0,
                     release=self._links.release(member),
                 )
             )

@@ -111,7 +111,8 @@ class Disputes(Part):
 
     def _check(self) -> None:
         if self._carried_for != self._carried_key:
-            self._carried_for, self._carried = self._carried_key, self.holders.owned_elsewhere()
+            self._carried_for = self._carried_key
+            self._carried = self.holders.owned_elsewhere()
             if self.history.fenced:  # its addresses were taken over just now, and a claim does not wait for their rest
                 self._tell_ms = self.effects.now
         if self._must_tell and self.effects.now >= self._tell_ms:
@@ -218,7 +219,7 @@ class Disputes(Part):
                 self.possession.add_conflict(*piece, (self.me, holder), holder)
         lasting = [change for piece in dispute.ranges for change in self.register.within(*piece) if change.held]
         for page in pages(lasting, CHANGES_PAGE):
-            self.effects.send(holder, StoreLasting(0, (), page))
+            self.effects.send(holder, StoreLasting(number=0, segments=(), changes=page))
         self.effects.send(holder, Disputed(dispute.number, self._view(self.me, dispute.ranges)))
 
     # ── carried leases ───────────────────────────────────────────────────────────────────────────
@@ -228,7 +229,8 @@ class Disputes(Part):
         # A part may have another owner now. If a lease has ended, a block or a rival may still have its address.
         has_ended = any(lease.lease not in self.leases.by_number for lease in self._carried.values())
         if has_ended or (self._carried and self._carried_at != self.possession.ring_changes):
-            self._carried_at, self._carried = self.possession.ring_changes, self.holders.owned_elsewhere()
+            self._carried_at = self.possession.ring_changes
+            self._carried = self.holders.owned_elsewhere()
         self._carried = {
             piece: lease
             for piece, lease in self._carried.items()
@@ -239,8 +241,8 @@ class Disputes(Part):
             if used and piece in self._carried:
                 self.possession.add_conflict(*piece, (self.me, *used), used[0])
                 self._used_there.add(piece)
-            final = any(denied.reason not in TEMPORARY for denied in claim.refused.values())
-            if final or piece not in self._carried:
+            is_final = any(denied.reason not in TEMPORARY for denied in claim.refused.values())
+            if is_final or piece not in self._carried:
                 self._retry_ms[piece] = self.effects.now + RETRY_MS
                 del self._claims[piece]
                 self._searches.remove_waiter(claim)
@@ -268,11 +270,14 @@ class Disputes(Part):
         # Restored leases most likely lie in the ranges of a former peer, which the ring is about to show.
         unknown = "" if self.former.peers else self.me
         contested = (Range(address, address + 1) for address in self.holders.contested)
-        return [
-            Conflict(*piece, (self.me, owner), self._begun_ms, owner)
-            for piece in sorted({*self._carried, *contested})
-            if (owner := self.possession.ring.at(piece.start).owner or unknown)
-            and not self.possession.possesses_ignoring_hold(*piece)
-            and self.possession.in_conflict.first(*piece) is None
-            and not self.holders.owned_by_former_peer(piece.start)
-        ]
+        conflicts = []
+        for piece in sorted({*self._carried, *contested}):
+            owner = self.possession.ring.at(piece.start).owner or unknown
+            if (
+                owner
+                and not self.possession.possesses_ignoring_hold(*piece)
+                and self.possession.in_conflict.first(*piece) is None
+                and not self.holders.owned_by_former_peer(piece.start)
+            ):
+                conflicts.append(Conflict(*piece, (self.me, owner), self._begun_ms, owner))
+        return conflicts

@@ -218,8 +218,9 @@ class Resolutions(Part):
     def _successors(self, peer: str) -> list[str]:
         """The members that may have the leases of a peer that is gone. The same name does not prove they have all."""
         name = name_of(peer)
-        is_unique = name not in self.shared.namesakes and name != self.settings.name
-        return [member for member in self.members.others() if is_unique and name_of(member) == name]
+        if name in self.shared.namesakes or name == self.settings.name:
+            return []
+        return [member for member in self.members.others() if name_of(member) == name]
 
     def _probed(self, peer: str, _: Ping) -> None:
         if peer in self.members.still_running and (link := self._links.link_to(peer)) is not None:

@@ -38,7 +38,8 @@ class _Delay:
 
     def note(self, delay_ms: int, now: int) -> None:
         if delay_ms >= self.at(now):
-            self._peak_ms, self._ends_ms = min(delay_ms, DELAY_MAX_MS), now + FADING_MS
+            self._peak_ms = min(delay_ms, DELAY_MAX_MS)
+            self._ends_ms = now + FADING_MS
 
     def at(self, now: int) -> int:
         return self._peak_ms * max(0, self._ends_ms - now) // FADING_MS

@@ -88,7 +88,8 @@ class Admission(Part):
         This host possesses the address, and no lease covers it. An answer on the network refuses only a holder that
         does not use the address yet (S37).
         """
-        address, shown = verb.address, address_text(verb.address)
+        address = verb.address
+        shown = address_text(verb.address)
         if self.table.must_search(address, address + 1):
             return False
         is_new = verb.is_new or (verb.id.startswith("group:") and address not in self.holders.configured)
@@ -180,7 +181,8 @@ class Admission(Part):
     def insist_on(self, lease: Lease) -> None:
         """Keep a lease even if another holder has the address. In that case, record a conflict."""
         rival = self.leases.at(lease.at)
-        if (other := rival or self.leases.block_over(lease.at)) is not None:
+        other = rival or self.leases.block_over(lease.at)
+        if other is not None:
             cause = f"{holder_text(lease)} has the address of {holder_text(other)}"
             self.possession.add_conflict(*lease.span, (self.me,), self.me, cause)
         if rival is None:

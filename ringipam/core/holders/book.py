@@ -202,7 +202,8 @@ class LeaseBook:
         if not self.changed.pop(lease.lease, False):  # a lease that is not copied yet costs nothing
             self.changed[lease.lease] = False
             self._vacated.add(lease.at)
-        if len(same_id := self._by_id[lease.id]) > 1:
+        same_id = self._by_id[lease.id]
+        if len(same_id) > 1:
             self._by_id[lease.id] = tuple(other for other in same_id if other.lease != lease.lease)
         else:
             del self._by_id[lease.id]

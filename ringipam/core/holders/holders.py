@@ -219,7 +219,8 @@ class Holders:
 
     def check_not_shared(self, address: int) -> None:
         """Raise an error if several hosts have an address as their own. Then no user or machine can have it (S37)."""
-        if len(hosts := self._unleased.hosts_with(address)) > 1:
+        hosts = self._unleased.hosts_with(address)
+        if len(hosts) > 1:
             raise InUseError(
                 f"{address_text(address)} is used by {' and '.join(hosts[:2])}, as their own address: take it off one"
                 " of them, or remove a host that is off for good"

@@ -42,8 +42,8 @@ class Obstacles:
 
     def of_host(self) -> str:
         """Why this host issues no new leases, at the moment or for good; "" if it does."""
-        leaving = self._state.members.me.standing is not Standing.MEMBER
-        return self._state.history.on_hold or (LEAVING if leaving else "")
+        is_leaving = self._state.members.me.standing is not Standing.MEMBER
+        return self._state.history.on_hold or (LEAVING if is_leaving else "")
 
     def of_default(self) -> str:
         """Why an allocation without a subnet would fail now; "" if it would not."""
@@ -133,8 +133,8 @@ class Obstacles:
             refusal = None  # an owner needs no witness
         within = self._state.ranges.of(wanted.start)
         # A report covers the whole range, not a part of it. A refused prefetch does not mean that nothing is free.
-        part_only = within is None or not wanted.covers(within.issuable)
-        if refusal is not None and (part_only or refusal in TEMPORARY):
+        is_part_only = within is None or not wanted.covers(within.issuable)
+        if refusal is not None and (is_part_only or refusal in TEMPORARY):
             return REFUSALS[refusal]
         member = self._state.members.get(peer)
         free = member.free_in(within) if member is not None else 0

@@ -311,8 +311,8 @@ class AddressTable:
         if left := [at for at in among(self._unleased.leased_own, start, end) if not self._holders.held_at(at, at + 1)]:
             self._unleased.own = self._unleased.own.union(left)
         if end - start == 1:
-            mine = self._possession.possesses_ignoring_hold(start, end) and start not in self._ranges.excluded
-            pieces = [Range(start, end)] if mine and not self._holders.held_at(start, end) else []
+            is_possessed = self._possession.possesses_ignoring_hold(start, end) and start not in self._ranges.excluded
+            pieces = [Range(start, end)] if is_possessed and not self._holders.held_at(start, end) else []
         else:
             held = (Range(lease.at, lease.at + 1) for lease in self._holders.held_at(start, end))
             objected = (Range(*rest[:2]) for rest in self.space.resting(start, end) if rest.strict)  # they go on
@@ -405,7 +405,8 @@ class AddressTable:
                 raise PeerError("a lasting lease has an impossibly high number")
             if len(self._register.changes) >= REGISTER_MAX and change.address not in self._register.changes:
                 raise PeerError(f"there are more than {REGISTER_MAX} lasting leases")
-            known, before = self._register.at(change.address), self._register.changes.get(change.address)
+            known = self._register.at(change.address)
+            before = self._register.changes.get(change.address)
             if self._register.put(change, overrules=overrules):
                 self._keep_replaced(before, change)
                 self._learned(change, known)

@@ -27,7 +27,8 @@ class CommitHistory:
 
     def __init__(self, stored: Stored, nonce: str) -> None:
         number, head = keys.COMMIT.read(stored.meta) or ("0", "0")
-        self.number, self.head = int(number), int(head, 16)
+        self.number = int(number)
+        self.head = int(head, 16)
         self.at_start = self.number
         """The last commit that the disk had when this process began."""
         self.nonce = nonce
@@ -76,11 +77,14 @@ class CommitHistory:
             return ROLLED_BACK
         known = self._published.get(position.number)
         if known is None:
-            forgotten = self.is_full and position.number < min(self._published)
-            return "" if forgotten else "this host's data does not know a commit that others have heard of"
+            is_forgotten = self.is_full and position.number < min(self._published)
+            return "" if is_forgotten else "this host's data does not know a commit that others have heard of"
         return "" if known == position.head else "this host's history is not the one that others have heard of"
 
     def _last_of(self, nonce: str) -> int:
         """The number of the last commit of a process."""
         first = self._boots[nonce]
-        return min((other for other in self._boots.values() if other > first), default=self.number + 1) - 1
+        later_starts = [start for start in self._boots.values() if start > first]
+        if not later_starts:
+            return self.number
+        return min(later_starts) - 1

@@ -33,7 +33,7 @@ class ReplicaSearch(NamedTuple):
     """The members that have no newer replica."""
 
 
-NOT_NEEDED = ReplicaSearch(COUNTER_MAX, "", ())
+NOT_NEEDED = ReplicaSearch(COUNTER_MAX, after="", answered=())
 """No replica is newer than this."""
 
 

@@ -226,7 +226,8 @@ class History:
             self.unconfirmed = False
             self.note_known()
             if self.in_first_wait:
-                self.in_first_wait, self.with_leases = False, set()
+                self.in_first_wait = False
+                self.with_leases = set()
                 self._effects.drop(keys.FIRST_WAIT)
             self._effects.retry_requests = True
             by_itself = "not every host has confirmed in time that this host's data is current: it is taken to be"

@@ -157,7 +157,7 @@ class Rejoins(Part):
                 self._rejoins.cancel(request)
                 self._finish_rejoin(request, verb)
         if self._is_waiting():
-            successor = Member(self._new_peer(), self.members.me.address, 0, Health.ALIVE, ())
+            successor = Member(self._new_peer(), self.members.me.address, incarnation=0, health=Health.ALIVE, free=())
             for witness in witnesses:
                 self.effects.send(witness, Introduce(successor, self._attempt))
 
@@ -260,17 +260,19 @@ class Rejoins(Part):
             return
         for waiting, _ in self._rejoins.items():
             self._rejoins.cancel(waiting)  # other requests get an error when the peer is rebuilt
-        if len(kept := self._kept_leases()) < len(self.leases):
+        kept = self._kept_leases()
+        if len(kept) < len(self.leases):
             self.table.keep_only(kept)
         plan = self._plan(verb, self._new_peer())
-        same_ring, shared = self._stays_in_ring(), self._shared_leases()
+        same_ring = self._stays_in_ring()
+        shared = self._shared_leases()
         rivals = list(self.displaced)
         if verb.drop_leases:
             self.table.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
             self.former.sought.clear()
             known = self.me, *self.members.others()
             self.former.needs_no_replica.update(peer for peer in known if name_of(peer) == self.settings.name)
-            rivals = [rival for rival in rivals if same_ring and rival.class_ in LASTING]
+            rivals = [rival for rival in rivals if rival.class_ in LASTING] if same_ring else []
         self._begin_anew(rivals, same_ring=same_ring)
         if self.members.me.standing is Standing.REMOVED:
             self.effects.put(keys.CONTINUES, self.me)

@@ -79,11 +79,16 @@ class Confirmations(Part):
 
         Calls `on_result` after the confirmation, or with an error if the confirmation fails.
         """
-        self._add(Task(lease, False, due_ms, on_result, self.register.changes[lease.at].number, is_wanted, labels))
+        known = self.register.changes[lease.at].number
+        task = Task(
+            lease, release=False, due_ms=due_ms, on_result=on_result, known=known, is_wanted=is_wanted, labels=labels
+        )
+        self._add(task)
 
     def end(self, lease: Lease, due_ms: int, on_result: OnResult, is_wanted: IsWanted) -> None:
         """End a lease. If the lease has ended already, its end is confirmed again."""
-        self._add(Task(lease, True, due_ms, on_result, self.register.changes[lease.at].number, is_wanted))
+        known = self.register.changes[lease.at].number
+        self._add(Task(lease, release=True, due_ms=due_ms, on_result=on_result, known=known, is_wanted=is_wanted))
 
     def addresses(self) -> set[int]:
         """The addresses with a change that is not confirmed yet."""
@@ -103,8 +108,10 @@ class Confirmations(Part):
         self.unready.pop(task.lease.at, None)
         if task.change is not None and (unready := {*self.rules.must_stop([task.change])} - task.confirmed):
             self.unready[task.lease.at] = unready
-        if error is None and not task.release and not self.rules.note_if_stopped(task):
-            self.told[task.lease.at] = task.lease.lease
+        if error is None and not task.release:
+            was_first_step = self.rules.note_if_stopped(task)
+            if not was_first_step:
+                self.told[task.lease.at] = task.lease.lease
         task.on_result(error)
 
     def _advance(self, task: Task) -> None:
@@ -123,8 +130,16 @@ class Confirmations(Part):
                 return
             if task.change is not None:
                 task.change, task.number = None, 0
-            wanted = task.lease.lease, task.known, task.release, task.labels, self.shared.of_machine(task.lease)
-            self._ask(task, [owner], lambda number: ChangeLasting(number, address, *wanted))
+            question = partial(
+                ChangeLasting,
+                address=address,
+                lease=task.lease.lease,
+                known=task.known,
+                release=task.release,
+                labels=task.labels,
+                machine=self.shared.of_machine(task.lease),
+            )
+            self._ask(task, [owner], question)
         if task.ask_ms <= self.effects.now:  # nothing can be done now
             task.ask_ms = self.effects.now + RETRY_MS
         self._timer.within(min(task.ask_ms, task.due_ms) - self.effects.now)
@@ -140,7 +155,8 @@ class Confirmations(Part):
     def _decide(self, task: Task) -> None:
         """Store the change, unless there is a reason against it."""
         address = task.lease.at
-        known, claim = self.register.changes[address], self.possession.ring.at(address)
+        known = self.register.changes[address]
+        claim = self.possession.ring.at(address)
         if known.claim > claim:
             return  # this host does not own the address any more, and is about to learn that
         if error := self.rules.objection_to(task, known):
@@ -148,16 +164,18 @@ class Confirmations(Part):
             return
         if not self.rules.may_store(task, known):
             return  # nothing was sent yet, so the request can still be refused
-        current = known.lease.lease == task.lease.lease
-        if task.change is None and task.wanted and current and known.held:
+        is_same_lease = known.lease.lease == task.lease.lease
+        if task.change is None and task.wanted and is_same_lease and known.held:
             withheld = {WITHHELD: known.lease.mac} if task.withdraws and known.lease.mac else {}
             if task.wanted.get(MAC_LABEL, "") not in ("", known.lease.hardware) and self.rules.others():
                 self.register.note_only_here(address)
             known = known._replace(lease=known.lease.changed({**task.wanted, **withheld}))
         # A repeated confirmation is a new change, so that no earlier request can release the lease any more.
         is_new = task.change is None and not task.release
-        again = is_new and all(other.change != known for other in self._tasks)
-        if is_changed := again or known.claim != claim or known.lease != self.register.changes[address].lease:
+        is_repeated = is_new and all(other.change != known for other in self._tasks)
+        has_lease_changed = known.lease != self.register.changes[address].lease
+        is_changed = is_repeated or known.claim != claim or has_lease_changed
+        if is_changed:
             self.register.restamp(known, claim, known.number + 1)
             self.rules.note_replaced(known, task)
             known = self.register.changes[address]
@@ -178,7 +196,7 @@ class Confirmations(Part):
             self._finish(task, error)
             return
         unready = self.rules.unready(task, change)
-        begins = self.rules.is_copied(task) and self.register.note_copied(address)
+        was_server_waiting = self.rules.is_copied(task) and self.register.note_copied(address)
         is_confirmed = self.rules.is_confirmed(task, change)
         if is_confirmed and task.has_joined:
             self._renew(change)
@@ -188,28 +206,31 @@ class Confirmations(Part):
             self._finish(task)
         elif self.rules.is_stored(task, change) and unready <= task.refused.keys():
             self._finish(task, self._too_late(task))
-        elif begins and self.me in unready:
+        elif was_server_waiting and self.me in unready:
             self._when_done_here([change], partial(self._done_here, task, change))
         elif self.effects.now >= task.ask_ms:
             segments = tuple(self.possession.ring.segments(address, address + 1))
             missing = [
                 peer for peer in filter(self.members.reachable, self.members.others()) if peer not in task.confirmed
             ]
-            known, machine = _hash(self.rules.must_stop([change])), self.shared.of_machine(change.lease)
-            self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,), known, machine))
+            members_hash = _hash(self.rules.must_stop([change]))
+            machine = self.shared.of_machine(change.lease)
+            self._ask(task, missing, lambda number: StoreLasting(number, segments, (change,), members_hash, machine))
             for peer in [member for member in self.rules.others() if not self._donor.has_witness(member)]:
                 self._donor.request_witness(peer)
             if self.me in unready and address not in self.register.only_here:
                 self._when_done_here([change], partial(self._done_here, task, change))
 
     def _renew(self, change: Registration) -> None:
-        """Confirm a lease once more for the requests that have joined `change`, as a late release can name it (S29).
+        """Replace `change` by a change with the next number, and have that confirmed for the requests that joined it.
 
-        They share one new change. If each request made its own, requests in close succession would never finish.
+        A delayed release may carry the number of `change`, and must not end the lease after these requests (S29).
+        The requests share the new change. If each made its own, requests in close succession would never finish.
         """
         self.register.restamp(change, change.claim, change.number + 1)
-        for task in [task for task in self._tasks if task.change == change]:
-            if task in self._tasks:
+        joined = [task for task in self._tasks if task.change == change]
+        for task in joined:
+            if task in self._tasks:  # advancing an earlier task may have finished this task
                 self._advance(task)
 
     def _free(self, change: Registration) -> None:
@@ -217,7 +238,7 @@ class Confirmations(Part):
         ended = self.table.end_lasting(change)
         self.effects.retry_requests = True
         for peer in self.members.others():
-            self.effects.send(peer, StoreLasting(0, (), (ended,)))
+            self.effects.send(peer, StoreLasting(number=0, segments=(), changes=(ended,)))
 
     def _when_done_here(
         self, changes: Sequence[Registration], on_result: Callable[[str], None], problem: str = ""
@@ -285,12 +306,13 @@ class Confirmations(Part):
     def store(self, sender: str, message: StoreLasting) -> None:
         """Store the sender's changes. Confirm them only if every removal of the sender will find them here (S29)."""
         self.possession.check_segments(message.segments)
-        if message.number and any(change.claim.owner != sender for change in message.changes):
+        wants_confirmation = message.number != 0
+        if wants_confirmation and any(change.claim.owner != sender for change in message.changes):
             raise PeerError(f"{sender} changes lasting leases of addresses that it does not own")
         self.possession.join(message.segments, sender)
         self.shared.learn(message.documents, sender)
         self._removed_hosts.learn(message.changes, sender)
-        if message.number and sender in self.members:
+        if wants_confirmation and sender in self.members:
             newer = tuple(
                 known for change in message.changes if (known := self.register.changes[change.address]) != change
             )
@@ -321,8 +343,8 @@ class Confirmations(Part):
                 if answer.done:
                     self._finish(task, self.rules.why_not_done(task))
                 elif not task.release and (number := self.register.changes[task.lease.at].number) > task.known:
-                    # The owner knew more: ask again.
-                    # An attempt that is itself a change pauses from the second retry on.
+                    # The owner had a newer change: ask again. The first retry is immediate. Later retries pause, as
+                    # each attempt makes a change of its own. A detachment is retried without a pause.
                     pause_ms = RETRY_MS if task.refusal and not task.detaches else 0
                     task.ask_ms = self.effects.now + pause_ms
                     task.known = number
@@ -366,7 +388,8 @@ class Confirmations(Part):
         if task.change is None:
             leaving = "this host is leaving" if self.members.me.standing is not Standing.MEMBER else ""
             doubt = "the address is in doubt: see `ringipam conflicts`"
-            return NotReadyError(f"{task.title}: {self.history.on_hold or leaving or self.rules.obstacle() or doubt}")
+            reason = self.history.on_hold or leaving or self.rules.obstacle() or doubt
+            return NotReadyError(f"{task.title}: {reason}")
         if self._servers.lacks_server(task.change.lease):
             where = self.pools.all[self.pools.of(task.lease.at)].subnet
             why = self.rules.users_of(task.lease).why_unserved(where)

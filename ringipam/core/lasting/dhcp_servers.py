@@ -102,7 +102,8 @@ class Servers(Part):
 
     def check_unique(self, name: str) -> None:
         """Raise an error if two machines got one name at once. Nobody can tell which machine a request means (S30)."""
-        if len(macs := self.hardware(name)) > 1:
+        macs = self.hardware(name)
+        if len(macs) > 1:
             raise RequestError(
                 f"the name {name} was given to {' and '.join(sorted(macs))} at the same time: switch one of them off,"
                 f" and run `ringipam machine add {name} --mac MAC` for the other"

@@ -74,7 +74,8 @@ class Lasting(Part):
 
     def pass_on(self, lease: Lease, holder: str) -> None:
         """Give an address to another holder, without a moment in which nobody has it."""
-        number, since = self.rng.number(self.effects.now), self.effects.date()
+        number = self.rng.number(self.effects.now)
+        since = self.effects.date()
         new = replace(lease, lease=number, id=holder, since=since, labels={**lease.labels, PASSED: "1"})
         self.issue(new)
         self.confirm(new, self.effects.now + RELEASE_MS)
@@ -87,7 +88,8 @@ class Lasting(Part):
         If the machine has another MAC address than its lease, all servers first stop offering the address for a moment.
         """
         current = self.register.at(lease.at) or lease
-        mac, users = self.shared.mac_for(current), self._confirmations.rules.users_of(lease)
+        mac = self.shared.mac_for(current)
+        users = self._confirmations.rules.users_of(lease)
 
         def label(error: RingIpamError | None = None) -> None:
             if error is None:
@@ -255,7 +257,8 @@ class Lasting(Part):
         answer for a lease that has ended.
         """
         if self.is_for_device(lease, lease.at) and self._rules.may_share(lease) and self._confirmations.rules.others():
-            self.table.share(lease := replace(lease, class_=DEVICE))
+            lease = replace(lease, class_=DEVICE)
+            self.table.share(lease)
         return lease
 
     def _repair(self) -> None:

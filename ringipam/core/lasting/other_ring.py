@@ -153,7 +153,8 @@ class LeasesFromOtherRing(Part):
 
         One of the two hosts has missed a change of hardware, and neither knows which.
         """
-        known, key = self.register.at(lease.at), f"hardware {lease.address}"
+        known = self.register.at(lease.at)
+        key = f"hardware {lease.address}"
         if known is None or known.lease != lease.lease or len({known.first_mac, lease.first_mac} - {""}) < 2:
             self.effects.warnings.pop(key, None)
             return False

@@ -156,7 +156,8 @@ class Allocator(Part):
         self._stop_searches(pending)
         if isinstance(answer, Leased) and answer.lease.class_ in LASTING:
             verb = pending.items[0].verb
-            notes, is_claim = new_description(answer.lease, verb.labels), isinstance(verb, ClaimAddress)
+            notes = new_description(answer.lease, verb.labels)
+            is_claim = isinstance(verb, ClaimAddress)
             self._lasting_answers.answer(request, answer, pending.due_ms, notes, is_claim=is_claim)
         elif isinstance(answer, AllLeased) and any(leased.lease.class_ in LASTING for leased in answer.leased):
             self._lasting_answers.answer_all(request, answer, pending.due_ms)

@@ -91,7 +91,8 @@ class Delays(Part):
 
 
 def _still_rests(verb: SingleRequest, address: int, seconds: str) -> RequestTimeoutError:
-    what, step = str(to_address(address)), "try again later"
+    what = str(to_address(address))
+    step = "try again later"
     if isinstance(verb, AllocateBlock):
         what, step = f"an address of {verb.subnet}", "ask again at once, with --timeout 3600"
     return RequestTimeoutError(f"{what} had another user, who may not have stopped yet: {step} (waited {seconds})")

@@ -62,7 +62,8 @@ class Explaining(Part):
     def ask(self, request: int, verb: Why) -> None:
         """Ask all reachable members, as any of them may have had the address."""
         self._requests.add(request, verb)
-        query, done = partial(AddressQuery, address=verb.address), partial(self._answer, request, verb.address)
+        query = partial(AddressQuery, address=verb.address)
+        done = partial(self._answer, request, verb.address)
         inquiry = self._inquiries.ask([self.me, *self.members.others()], query, verb.timeout_ms, done)
         self.asked(self.me, query(inquiry.number))  # the disk knows who had the address before
 
@@ -75,7 +76,8 @@ class Explaining(Part):
             self.effects.reply(request, GatewayAllowed(is_certain=True))
             return
 
-        asked, was_on_hold = {"", self.me, *self.members.others()}, bool(self.history.on_hold)
+        asked = {"", self.me, *self.members.others()}
+        was_on_hold = bool(self.history.on_hold)
         before = self.possession.ring.at(address)
 
         def found(inquiry: Exchange[AddressFound]) -> None:
@@ -198,7 +200,7 @@ class Explaining(Part):
         within = self.ranges.of(address)
         silent = [peer for peer in self.members.others() if not self.members.reachable(peer)]
         leases = sorted(map(as_claimed, _leases(inquiry)), key=lambda lease: lease.lease)
-        ending = any(lease.is_ending and lease.class_ == GROUP for lease in leases)
+        is_group_ending = any(lease.is_ending and lease.class_ == GROUP for lease in leases)
         unready = {*silent, *(peer for answer in inquiry.answers.values() for peer in answer.waits_for)}
         # A spare address has a line for each of its states, which follows its id.
         lines = {
@@ -216,7 +218,7 @@ class Explaining(Part):
                 owner=name_of(owner) or None,
                 leases=list(map(LeaseReport.of, leases)),
                 free=None if leases else self._why_free(address, owner, inquiry.answers.get(owner)),
-                waits_for=sorted(map(name_of, unready)) if ending else [],
+                waits_for=sorted(map(name_of, unready)) if is_group_ending else [],
                 past=[PastLeaseReport(*line) for line in past],
                 missing=sorted(map(self.members.title, {*inquiry.silent, *silent})),
                 descriptions=self._descriptions(address, leases),
@@ -280,7 +282,8 @@ class Explaining(Part):
             return f"its pool is not managed: {claimable}"
         if self.holders.is_excluded(Range(address, address + 1), self.pools.all):
             return f"it is excluded: {claimable}"
-        if need := self.unleased.needed.get(address) or self.pools.kept.get(address):
+        need = self.unleased.needed.get(address) or self.pools.kept.get(address)
+        if need:
             return f"it is kept for {need}: {claimable}"
         if pool is not None and not pool.admits(self.members.tags(owner)):
             return f"only hosts with the tag {' or '.join(pool.hosts)} issue it, and one of them will get it"

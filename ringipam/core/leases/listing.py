@@ -219,8 +219,8 @@ class Listings(Part):
             while silent := listing.open - listing.asked:
                 peer = min(silent)
                 replica, source = listing.found.replicas.pop(peer, (None, ""))
-                dropped = source == self.me and peer not in self._replicas.known  # meanwhile
-                if replica is None or dropped:
+                was_dropped = source == self.me and peer not in self._replicas.known  # meanwhile
+                if replica is None or was_dropped:
                     listing.open.discard(peer)
                     listing.missing.append(self.members.title(peer))
                     continue

@@ -159,20 +159,20 @@ class Dialler(Part):
     def follow(self, member: Member) -> None:
         """Dial a host without a ring, which another host without a ring has introduced."""
         known = (self.me, *self._by_peer, *self._overrides.forgotten)
-        full = len(self.targets) >= self.settings.links_dialled_max
-        if member.peer not in known and member.address not in self._overrides.forgotten and not full:
+        is_full = len(self.targets) >= self.settings.links_dialled_max
+        if member.peer not in known and member.address not in self._overrides.forgotten and not is_full:
             self.add_target(member.address, configured=False)
 
     def follow_members(self) -> None:
         """Dial members without a link, up to `links_dialled_max` targets."""
-        full = len(self.targets) >= self.settings.links_dialled_max
+        is_full = len(self.targets) >= self.settings.links_dialled_max
         idle = [address for address, target in self.targets.items() if not target.configured and self._idle(target)]
         before = self._still_needed()
         addresses = {*map(self._address_of, self.members.others()), *before} if idle else ()
         for address in idle:
             # Replace targets that do not answer, so that many dead members do not hide a live member.
-            tried = self.targets[address].delay_ms >= self.settings.redial_max_ms
-            if address not in addresses or (full and tried):
+            is_at_longest_delay = self.targets[address].delay_ms >= self.settings.redial_max_ms
+            if address not in addresses or (is_full and is_at_longest_delay):
                 del self.targets[address]
                 self.effects.warnings.pop(f"dial {address}", None)
         if len(self.targets) >= self.settings.links_dialled_max:

@@ -39,7 +39,7 @@ from ringipam.model.config import Mode
 from ringipam.model.counts import count_text
 from ringipam.model.names import may_mean
 
-NO_BALLOT = Ballot(0, "")
+NO_BALLOT = Ballot(round=0, proposer="")
 OLDER_RING_CHECK_MS = 1_000
 """How often a host checks whether it still has to wait for an older ring."""
 FOUNDED_ALONE = (
@@ -66,7 +66,7 @@ class Election(Part):
         super().__init__(state)
         self._links = links
         self._init = self.settings.init
-        self._acceptor = stored.acceptor or PutAcceptor(NO_BALLOT, None, None)
+        self._acceptor = stored.acceptor or PutAcceptor(NO_BALLOT, accepted_ballot=None, accepted=None)
         self._proposal: _Proposal | None = None
         self._round = 0
         self._due_ms = NEVER
@@ -129,7 +129,9 @@ class Election(Part):
         The host has made a promise under its former id. If it made the same promise again, the proposer would count two
         hosts.
         """
-        return PutAcceptor(Ballot(self._acceptor.promised.round + 1, peer), None, None)
+        return PutAcceptor(
+            Ballot(round=self._acceptor.promised.round + 1, proposer=peer), accepted_ballot=None, accepted=None
+        )
 
     def postpone(self, reason: str) -> None:
         """Begin the wait for an older ring only with `resume`, as this host does not know yet whom to dial (S25)."""
@@ -155,7 +157,7 @@ class Election(Part):
     def tell(self) -> None:
         """Keep the greeting of a host without a ring current. Proposers have to hear the PEERs of an observer, too."""
         if not self.settings.observes:
-            self._links.tell("", ())
+            self._links.tell(waits_for="", named=())
             return
         given = self._links.dialler.given()
         waits_for = next((address for address, peer in given.items() if not self._linked(peer)), "")
@@ -224,7 +226,8 @@ class Election(Part):
         """Why there is no ring yet, and what the operator can do."""
         if self.former.rejoining:
             return "this host rejoins and waits for a link to a peer that has the ring: `ringipam connect` one"
-        if reason := self._links.older_ring() or self._postponed:
+        reason = self._links.older_ring() or self._postponed
+        if reason:
             return reason
         if (wait_ms := self._older_ring_until_ms - self.effects.now) > 0:
             return f"this host waits {(wait_ms + 999) // 1000} s more for members of an older ring to reach it"
@@ -283,8 +286,8 @@ class Election(Part):
         if self._init.mode is Mode.SEED:
             seeds = self._seeds()
             is_clear = all(len(self._called(seed)) == 1 for seed in self._init.seeds)
-            agreed = is_clear and len(seeds) == len(self._init.seeds)
-            return Terms("listed", len(seeds), tuple(seeds), self.ranges.all) if agreed else None
+            is_agreed = is_clear and len(seeds) == len(self._init.seeds)
+            return Terms("listed", len(seeds), tuple(seeds), self.ranges.all) if is_agreed else None
         if self._init.mode is not Mode.LISTED:
             return None
         listed = list(self._links.dialler.configured.values())

@@ -265,7 +265,8 @@ class Gossip(Part):
 
         Their peers speak in turns, which does not happen when a host comes back as another peer.
         """
-        name, now = name_of(sender), self.effects.now
+        name = name_of(sender)
+        now = self.effects.now
         if name == self.settings.name:
             self.former.account_for(sender)
             if self.shared.was_restored_by(sender) and sender not in self.former.peers:
@@ -438,7 +439,7 @@ class Gossip(Part):
             return
         changes = [change for piece in differing for change in self.register.within(*piece)]
         for page in pages(changes, CHANGES_PAGE):
-            self.effects.send(sender, StoreLasting(0, (), page))
+            self.effects.send(sender, StoreLasting(number=0, segments=(), changes=page))
         if sender in self.register.refused:
             differing = []  # or else the comparison would never end
         again = [short_fingerprint(self.register, piece, compare.salt) for piece in differing]
@@ -462,8 +463,8 @@ class Gossip(Part):
         if self.effects.now >= self._newcomer_until_ms or self.possession.complete():
             self._newcomer_until_ms = 0
             return False
-        linked = self._links.link_to(self._teacher) is not None
-        if linked and self._teacher != sender and self.effects.now < self._taught_ms + TEACHER_TIMEOUT_MS:
+        is_teacher_linked = self._links.link_to(self._teacher) is not None
+        if is_teacher_linked and self._teacher != sender and self.effects.now < self._taught_ms + TEACHER_TIMEOUT_MS:
             return True
         self._teacher, self._taught_ms = sender, self.effects.now
         return False
@@ -492,8 +493,8 @@ class Gossip(Part):
         """
         *first, last = self.shared.plan_within(spans) or [()]
         for versions in first:
-            self.effects.send(peer, Members((), (), versions))
-        self.effects.send(peer, Members((), (), last, spans))
+            self.effects.send(peer, Members(members=(), spans=(), documents=versions))
+        self.effects.send(peer, Members(members=(), spans=(), documents=last, plan_spans=spans))
 
     def ranges_told(self, sender: str, ranges: Ranges) -> None:
         self.possession.check_segments(ranges.segments)
@@ -510,7 +511,7 @@ class Gossip(Part):
         self.members.learn(message.members, sender)
         self._learn(message.documents, sender)
         for versions in self.shared.plan_within(message.plan_spans, set(message.documents)):
-            self.effects.send(sender, Members((), (), versions))
+            self.effects.send(sender, Members(members=(), spans=(), documents=versions))
         theirs = {member.peer: member.stamp for member in message.members}
         newer = [
             member
@@ -523,7 +524,7 @@ class Gossip(Part):
             self._learned_documents()  # the plan comes ahead of the other documents
         lacking = [version for version in self._piece(sender, message.spans) if version not in message.documents]
         for versions in pages(lacking, VERSIONS_PAGE):
-            self.effects.send(sender, Members((), (), versions))
+            self.effects.send(sender, Members(members=(), spans=(), documents=versions))
 
     def _learned_documents(self) -> None:
         """Note that the documents were compared.

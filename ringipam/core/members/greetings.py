@@ -67,7 +67,8 @@ class Greetings:
 
         Members of one ring are not compared, as a new range may still be spreading.
         """
-        theirs, mine = " ".join(map(str, hello.ranges)), " ".join(map(str, self._ranges.all))
+        theirs = " ".join(map(str, hello.ranges))
+        mine = " ".join(map(str, self._ranges.all))
         if self._possession.cluster:
             if hello.cluster or self.manages(hello.ranges):
                 return None

@@ -129,7 +129,10 @@ class Links(Part):
         cluster = self.possession.cluster
         if self._neighbours is None or self._neighbours_of != cluster:
             self._neighbours_of = cluster
-            self._neighbours = [peer for peer in self._by_peer if cluster and self.hello(peer).cluster == cluster]
+            if cluster:
+                self._neighbours = [peer for peer in self._by_peer if self.hello(peer).cluster == cluster]
+            else:
+                self._neighbours = []
         return self._neighbours
 
     def hello(self, peer: str) -> Hello:
@@ -144,7 +147,9 @@ class Links(Part):
 
     def member(self, peer: str) -> Member:
         """A record of a linked peer, to introduce it to others."""
-        return Member(peer, self.address_at(self._by_peer[peer], self.hello(peer)), 0, Health.ALIVE, ())
+        return Member(
+            peer, self.address_at(self._by_peer[peer], self.hello(peer)), incarnation=0, health=Health.ALIVE, free=()
+        )
 
     def protocol(self, peer: str) -> int:
         """The protocol version of a link: the newest that both ends know."""
@@ -322,14 +327,15 @@ class Links(Part):
 
     def _refusal_of(self, hello: Hello, reason: str, *, is_named: bool) -> _Refusal:
         """Decide which of the two hosts has to change. `is_named` says whether `connect` has named the sender."""
-        here, there = bool(self.possession.cluster), bool(hello.cluster)
+        here = bool(self.possession.cluster)
+        there = bool(hello.cluster)
         # The other host has to change, not this host, if it runs an older release. The same holds if it is in the
         # ring that this host has given up, unless `connect` has named it.
         is_left = there and hello.cluster == self.former.given_up and not (here and is_named)
         is_older = here and hello.cluster == self.possession.cluster and hello.protocol_max < PROTOCOL_MIN
-        alone = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
+        other_must_change = is_left or is_older or (here and not there and not self._greetings.manages(hello.ranges))
         foreign = hello.cluster if self._greetings.foreign(hello) else ""
-        return _Refusal(reason, alone, self.effects.now, there and not here, foreign, hello.ranges)
+        return _Refusal(reason, other_must_change, self.effects.now, there and not here, foreign, hello.ranges)
 
     def _accept(self, link: int, hello: Hello) -> None:
         entry = self._links[link]
@@ -426,11 +432,13 @@ class Links(Part):
             raise RequestError(f"no other ring has answered at {named}: {advice}")
         if met and not chosen and self.former.given_up:  # `rejoin` may have been repeated
             raise RequestError(f"this host has changed to another ring before. To move it again, {advice}")
-        if len(rings := {refusal.foreign: name_of(peer) for peer, refusal in met.items()}) > 1:
+        rings = {refusal.foreign: name_of(peer) for peer, refusal in met.items()}
+        if len(rings) > 1:
             raise RequestError(f"{' and '.join(sorted(rings.values()))} belong to different rings: {advice}")
         offered = [refusal.ranges for refusal in met.values()]
         if offered and not any(set(self.settings.ranges) <= set(ranges) for ranges in offered):
-            theirs, mine = " ".join(map(str, offered[0])), " ".join(map(str, self.settings.ranges))
+            theirs = " ".join(map(str, offered[0]))
+            mine = " ".join(map(str, self.settings.ranges))
             raise RequestError(
                 f"the other ring manages {theirs}: restart this host without --iprange {mine}, then repeat `connect`"
                 " and `rejoin`"

@@ -67,7 +67,7 @@ class Members(Membership):
                 self.publish(standing=standing)
             else:
                 health = Health.DEAD if standing.gone else Health.ALIVE
-                self.merge(Member(peer, address, 0, health, (), standing), effects.now)
+                self.merge(Member(peer, address, incarnation=0, health=health, free=(), standing=standing), effects.now)
 
     def _store(self, member: Member, now: int) -> None:
         known = self.get(member.peer)
@@ -107,7 +107,8 @@ class Members(Membership):
 
     def released_from(self, coordinator: str) -> tuple[str, ...]:
         """The targets that have run since a round whose outcome is not known. All targets if it is unclear which."""
-        awaited, pledge = self.awaited.get(coordinator), self.pledges.get(coordinator)
+        awaited = self.awaited.get(coordinator)
+        pledge = self.pledges.get(coordinator)
         silent = pledge.targets if pledge is not None else ()
         targets = awaited.targets if awaited is not None else ()
         return tuple(peer for peer in targets if peer not in silent) or targets
@@ -219,7 +220,9 @@ class Members(Membership):
 
     def learn_names(self, peers: Iterable[str], source: str, *, owners: bool = False) -> None:
         """Add members of which only the id is known. A removal must ask them too (safety.md S4)."""
-        strangers = [Member(peer, "", 0, Health.ALIVE, ()) for peer in peers if peer not in self]
+        strangers = [
+            Member(peer, address="", incarnation=0, health=Health.ALIVE, free=()) for peer in peers if peer not in self
+        ]
         if strangers:
             self.learn(strangers, source, owners=owners)
 
@@ -263,7 +266,7 @@ class Members(Membership):
     def meet(self, peer: str, address: str) -> None:
         """A link to `peer` was established, and it listens at `address`."""
         if peer not in self:
-            self.learn([Member(peer, address, 0, Health.ALIVE, ())], peer)
+            self.learn([Member(peer, address, incarnation=0, health=Health.ALIVE, free=())], peer)
         elif self.set_address(peer, address):
             self._effects.change(PutMember(peer, address, self.standing(peer)))
         for member in self.all():

@@ -84,9 +84,11 @@ class Receipts(Part):
     def _store(self, sender: str, question: StoreDocuments) -> None:
         self.shared.learn(question.versions, sender)
         is_known = question.kind in self.kinds
-        in_effect = all(self.shared.contents.get(version.name, "") == version.content for version in question.versions)
+        is_in_effect = all(
+            self.shared.contents.get(version.name, "") == version.content for version in question.versions
+        )
         hash_ = self.shared.hash_of((question.kind,)) if is_known else b""
-        self.effects.send(sender, DocumentReceipt(question.number, in_effect, is_known, hash_))
+        self.effects.send(sender, DocumentReceipt(question.number, is_in_effect, is_known, hash_))
 
     def _collected(
         self, kind: str, older: list[str], done: Callable[[Unconfirmed], None], asked: Exchange[DocumentReceipt]

@@ -224,7 +224,9 @@ class SharedDocuments:
             self._members.rumours.add(rumour, source)
         else:
             for told in _pages(news):
-                self._members.rumours.begin((), (), "" if source == self._me else source, told)
+                self._members.rumours.begin(
+                    segments=(), members=(), source="" if source == self._me else source, documents=told
+                )
 
     def _add(self, new: DocumentVersion) -> bool:
         known = self.documents.get(new.name, ())
@@ -360,7 +362,8 @@ class SharedDocuments:
 
     def mac_for(self, lease: Lease) -> str:
         """Like `mac_of`, but old hardware keeps its address until an operator has knowingly replaced it (S30)."""
-        mac, name = lease.hardware, lease.id.removeprefix("machine:")
+        mac = lease.hardware
+        name = lease.id.removeprefix("machine:")
         replaced = self.machines[name].old_macs if name in self.machines else None
         is_unknown = bool(mac) and replaced is not None and mac not in replaced
         keeps = is_unknown or mac in self.macs_of(name) or self.as_here(lease).id != lease.id

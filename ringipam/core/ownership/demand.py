@@ -87,8 +87,8 @@ class Demand(Part):
 
     def prefetch_empty_ranges(self) -> None:
         """Ask for space where there is none, so that a host can work even if it is cut off soon after it joined."""
-        able = self.settings.prefetch and self.possession.cluster and not self._obstacles.of_host()
-        ranges = self.ranges.prefetched if able else ()
+        can_prefetch = self.settings.prefetch and self.possession.cluster and not self._obstacles.of_host()
+        ranges = self.ranges.prefetched if can_prefetch else ()
         awaits_share = self._share.ask_for_first()
         count = self.table.space.count
         wanted = [(issuable, pieces) for issuable in ranges if (pieces := self.pools.available(issuable))]

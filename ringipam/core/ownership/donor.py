@@ -128,7 +128,7 @@ class Donor(Part):
         A claim waits for no rest, so the asker must know (S37).
         """
         if among(self.unleased.own, *wanted) and (told := self.shared.documents.get(f"{NEEDS}{self.me}")):
-            self.effects.send(asker, StoreLasting(0, (), (), documents=told))
+            self.effects.send(asker, StoreLasting(number=0, segments=(), changes=(), documents=told))
 
     def _is_small_share(self, block: Range) -> bool:
         """Whether a block is a small part of the free space here."""
@@ -153,8 +153,8 @@ class Donor(Part):
         if best is None and (unawaited != pieces or self.possession.awaits_round(request.start, request.end)):
             self._deny(asker, request, Denial.NOT_YET)
         elif best is None:
-            resting = any(self.table.space.has_strict_rest(*piece) for piece in pieces)
-            self._deny(asker, request, Denial.RESTING if resting else Denial.NO_SPACE)
+            has_strict_rest = any(self.table.space.has_strict_rest(*piece) for piece in pieces)
+            self._deny(asker, request, Denial.RESTING if has_strict_rest else Denial.NO_SPACE)
         else:
             self.give(asker, request.number, best)
 
@@ -170,7 +170,7 @@ class Donor(Part):
         assert self.possession.possesses(block.start, block.end)
         assert self.eligible(asker)
         for page in pages(self.holders.still_offered(block), CHANGES_PAGE):  # the asker may not know of them yet (S38)
-            self.effects.send(asker, StoreLasting(0, (), page))
+            self.effects.send(asker, StoreLasting(number=0, segments=(), changes=page))
         self.table.rest_own_of_others(block, asker)
         rests = tuple(
             Rest(start, end, max(0, until - self.effects.now), strict)
@@ -366,7 +366,8 @@ class Donor(Part):
     def _can_give_away(self, fragment: Range) -> bool:
         """Whether a fragment is wholly free, and this peer keeps enough without it."""
         enough = RESERVE + fragment.size
-        within, space = self.ranges.of(fragment.start), self.table.space
+        within = self.ranges.of(fragment.start)
+        space = self.table.space
         return (
             within is not None
             and space.count_free(*fragment) == fragment.size

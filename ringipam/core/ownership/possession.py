@@ -87,7 +87,8 @@ class Possession:
     def __init__(self, state: State, stored: Stored) -> None:
         self._me = state.me
         self._settings = state.settings
-        self._asked_for, self._asked_until_ms = Intervals(), 0
+        self._asked_for = Intervals()
+        self._asked_until_ms = 0
         """The addresses of `note_asked`, and the latest time at which a strict rest of theirs can end."""
         self._ranges = state.ranges
         self._register = state.register
@@ -248,9 +249,9 @@ class Possession:
         start, end, old, new = changed
         self._effects.moved.append((Range(start, end), new.owner))
         self.epoch = max(self.epoch, new.epoch)
-        mine = old.owner == self._me
+        was_mine = old.owner == self._me
         suspended = list(self.suspended.within(start, end))
-        if mine and source != self._me:
+        if was_mine and source != self._me:
             # Suspended parts are no conflict: this peer does not possess them, so a removal may take them over (S8).
             for piece in difference([(start, end)], suspended):
                 self._overwritten(*piece, (old.owner, new.owner, new.writer), source)
@@ -265,7 +266,7 @@ class Possession:
                     lease = lease.changed({MAC_LABEL: "", WITHHELD: lease.mac})
                 self._register.restamp(change._replace(lease=lease), new, change.number)
         if new.owner != self._me:
-            if mine:
+            if was_mine:
                 self.listener.lost(start, end)
         elif source != self._me and self._members.is_fenced_off(new.writer):
             self.suspend(start, end)
@@ -273,14 +274,14 @@ class Possession:
             if rests is None:
                 # The rest is strict if the addresses may still be in use: they were just taken over, or an earlier
                 # takeover (epoch above 0) may have included them.
-                taken = (source == self._me or new.epoch > 0) and new.version > 1
+                may_be_in_use = (source == self._me or new.epoch > 0) and new.version > 1
                 # Of a new range, only the coordinator gets unused addresses. Other hosts get those of their leases.
                 is_unused = new.version == 1 and (new.epoch == 0 or new.writer == self._me)
-                rests = () if is_unused else (self._full_rest(start, end, strict=taken),)
-                if rests and not taken and self._effects.now < self._asked_until_ms:
+                rests = () if is_unused else (self._full_rest(start, end, strict=may_be_in_use),)
+                if rests and not may_be_in_use and self._effects.now < self._asked_until_ms:
                     rests += tuple(self._full_rest(*asked, strict=True) for asked in self._asked_for.within(start, end))
             self._asked_for.discard(start, end)
-            gained = suspended if mine else [Range(start, end)]
+            gained = suspended if was_mine else [Range(start, end)]
             for piece in gained:
                 self.listener.gained(*piece, rests)
 

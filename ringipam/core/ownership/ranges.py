@@ -127,7 +127,9 @@ class Ranges:
 
     def is_closed(self, subnet: Cidr | None) -> bool:
         """Whether a subnet has addresses of the ranges, and all of them are draining or retired."""
-        within = [cidr for cidr in self.all if subnet is not None and cidr.range.intersect(subnet.range)]
+        if subnet is None:
+            return False
+        within = [cidr for cidr in self.all if cidr.range.intersect(subnet.range)]
         return bool(within) and all(cidr in self._pools.closed for cidr in within)
 
     def of(self, address: int) -> Cidr | None:

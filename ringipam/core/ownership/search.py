@@ -308,9 +308,9 @@ class Searches(Part):
 
     def _refused(self, search: _Search, donor: str, denied: Denied) -> None:
         wanted = search.key.wanted
-        temporary = denied.reason in TEMPORARY
-        search.prefetch_ms = self.effects.now + (self.settings.donor_ms if temporary else PREFETCH_PAUSE_MS)
-        if wanted in self.ranges.prefetched and (temporary or not search.key.urgent):
+        is_temporary = denied.reason in TEMPORARY
+        search.prefetch_ms = self.effects.now + (self.settings.donor_ms if is_temporary else PREFETCH_PAUSE_MS)
+        if wanted in self.ranges.prefetched and (is_temporary or not search.key.urgent):
             self.refusals[donor, wanted] = denied.reason
         if (
             denied.reason in (Denial.NO_SPACE, Denial.NOT_AVAILABLE)

@@ -82,7 +82,8 @@ class Census:
     def of(self, peer: str) -> Figures:
         """The answer or the record of another host, whichever is newer."""
         members = self._state.members
-        member, record_ms = members.get(peer), members.usage_ms.get(peer)
+        member = members.get(peer)
+        record_ms = members.usage_ms.get(peer)
         if peer in self._answers:
             usage, at_ms = self._answers[peer]
             age_ms = self._state.effects.now - at_ms

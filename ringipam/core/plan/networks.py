@@ -15,5 +15,6 @@ class CurrentNetworks:
 
     def __call__(self, shared: SharedDocuments) -> Networks:
         if self._hash != (found := shared.hash_of(DOCUMENTS)):
-            self._networks, self._hash = Networks.in_documents(shared.contents), found
+            self._networks = Networks.in_documents(shared.contents)
+            self._hash = found
         return self._networks

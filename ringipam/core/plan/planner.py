@@ -88,7 +88,7 @@ class Planner(Part):
         """The feature of virtual addresses replaces this object."""
         self.table_checks: list[Callable[[Plan], None]] = []
         """Each raises RequestError for a new plan whose tables do not fit each other or the ranges."""
-        self._shown = PlanReport({}, "")
+        self._shown = PlanReport(plan={}, version="")
         self._shown_for: object = None
         self._requests: Waiting[Apply] = Waiting(state)
 
@@ -223,7 +223,7 @@ class Planner(Part):
             for lost in versions[1:]:
                 if lost.content and name.startswith(planned) and name not in after:
                     before.setdefault(name, lost.content)
-        contested = {name for name in before if self.shared.rivals(name)[1:]}
+        contested = {name for name in before if len(self.shared.rivals(name)) > 1}
         changed = [
             name for name in sorted({*before, *after}) if before.get(name) != after.get(name) or name in contested
         ]
@@ -267,7 +267,8 @@ class Planner(Part):
             written = self.groups.as_written(read_documents(self.shared.contents))
             plan = json.decode(json.encode(written.described(self.shared.contents)))
             plan |= shown_tables(self.shared.contents)
-            self._shown, self._shown_for = PlanReport(plan, self._version()), self.shared.plan
+            self._shown = PlanReport(plan, self._version())
+            self._shown_for = self.shared.plan
         return self._shown
 
     def _version(self) -> str:
@@ -281,7 +282,8 @@ def _decoded(contents: Mapping[str, str], name: str) -> dict[str, object] | None
     """The content of a document, with its description. An invalid document is shown as text."""
     if name not in contents:
         return None
-    content, description = whole_document(contents, name), description_in(contents, name)
+    content = whole_document(contents, name)
+    description = description_in(contents, name)
     try:
         return json.decode(content, type=dict[str, object]) | ({"description": description} if description else {})
     except DecodeError:

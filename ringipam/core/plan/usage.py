@@ -148,7 +148,8 @@ class Usage(Part):
         found: ByArea = {}
         for area in self.areas():
             hosts = found[area.cidr] = {}
-            issuable, reserved = self._owners(area.issuable), self._owners(area.reserved)
+            issuable = self._owners(area.issuable)
+            reserved = self._owners(area.reserved)
             for peer in sorted(peer for peer in {*issuable, *reserved} if not self.members.gone(peer)):
                 if peer not in reports:
                     usage, at_ms = self._figures(peer)
@@ -156,9 +157,13 @@ class Usage(Part):
                     reports[peer] = {figures.cidr: figures for figures in usage}, age_s
                 reported, age_s = reports[peer]
                 if area.cidr in reported:
-                    hosts[peer] = Counted(fitted(reported[area.cidr], issuable[peer], reserved[peer]), True, age_s)
+                    hosts[peer] = Counted(
+                        fitted(reported[area.cidr], issuable[peer], reserved[peer]), is_reported=True, age_s=age_s
+                    )
                 else:
-                    hosts[peer] = Counted(AreaUsage(area.cidr, 0, 0, 0), False, None)
+                    hosts[peer] = Counted(
+                        AreaUsage(area.cidr, leased=0, resting=0, free=0), is_reported=False, age_s=None
+                    )
         return found
 
     def _figures(self, peer: str) -> Figures:
@@ -239,8 +244,10 @@ class Usage(Part):
         for area in self.areas():
             # Without pools, the free space of the member records is more recent.
             free = self._free(area, by_area[area.cidr]) if self.pools.all else self.free_of(area.cidr)
-            known = bool(area.issuable) and bool(self.possession.ring.at(area.issuable[0].start).owner)
-            self._warn(area, free if known and not self.history.on_hold else None)  # on hold, nothing counts as free
+            has_owner = bool(area.issuable) and bool(self.possession.ring.at(area.issuable[0].start).owner)
+            self._warn(
+                area, free if has_owner and not self.history.on_hold else None
+            )  # on hold, nothing counts as free
         known_keys = {_warning(area) for area in self.areas()}
         for key in [key for key in self.effects.warnings if key.startswith("space ") and key not in known_keys]:
             del self.effects.warnings[key]
@@ -257,7 +264,8 @@ class Usage(Part):
 
     def _warn(self, area: Area, free: int | None) -> None:
         """Warn of an area that is almost full, or soon will be. Says nothing while `free` is not known."""
-        key, due_ms = _warning(area), self.effects.now + ALMOST_FULL_MS
+        key = _warning(area)
+        due_ms = self.effects.now + ALMOST_FULL_MS
         usable = sum(piece.size for piece in area.issuable)
         if free is not None and free * ALMOST_FULL <= usable:
             if self.effects.now >= self._almost_full_ms.setdefault(area.cidr, due_ms):

@@ -49,4 +49,4 @@ def tell_ahead(part: Part, asker: str, question: FindReplicas) -> None:
         part.effects.send(asker, segments)
     lasting = [change for piece in question.ranges for change in part.register.within(*piece)]
     for page in pages(lasting, CHANGES_PAGE):
-        part.effects.send(asker, StoreLasting(0, (), page))
+        part.effects.send(asker, StoreLasting(number=0, segments=(), changes=page))

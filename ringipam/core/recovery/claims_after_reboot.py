@@ -78,7 +78,7 @@ class ClaimsAfterReboot(Part):
         """Store the claims and blocks of a replica. Only a whole replica proves that those it lacks have ended."""
         if not self.is_newer(peer, commit):
             return
-        read = self.read.get(peer) or _Read(0, self.former.sought[peer].after, [], {})
+        read = self.read.get(peer) or _Read(commit=0, after=self.former.sought[peer].after, leases=[], reached={})
         lasting = list(filter(_outlives_reboot, leases))
         forgotten = [lease for lease in lasting if self.former.has_forgotten(lease, read.after)]
         self._keep_claimed([*forgotten, *(lease for lease in lasting if lease.lease in self.leases.by_number)])
@@ -124,7 +124,7 @@ class ClaimsAfterReboot(Part):
     def named(self) -> str:
         """The leases that are to come back, for a message, or ""."""
         first = list(islice(self._waiting(self.read), NAMED_MAX + 1))
-        more = " and more (`ringipam list --cluster`)" if first[NAMED_MAX:] else ""
+        more = " and more (`ringipam list --cluster`)" if len(first) > NAMED_MAX else ""
         return ", ".join(map(with_address, first[:NAMED_MAX])) + more
 
     def wanted(self) -> list[Range]:
@@ -238,7 +238,8 @@ def _joined(reads: list[_Read]) -> dict[str, Lease]:
 
 
 def _without_replaced(leases: dict[str, Lease]) -> list[Lease]:
-    book, starts = LeaseBook(), SortedDict()
+    book = LeaseBook()
+    starts = SortedDict()
     for _, lease in sorted(leases.items(), reverse=True):
         inside = (starts[at] for at in starts.irange(lease.at, lease.span.end - 1))
         if not _clashes(lease, filter(None, (book.block_over(lease.at), *inside))):

@@ -165,11 +165,11 @@ class Recovery(Part):
                 if self.effects.now < (self._hold_until_ms or 0):
                     return  # the links of the former process may be about to end
                 continue
-            elsewhere = replica is not None and not self._rules.is_of_this_boot(replica)
-            if elsewhere or replica is None:
-                is_read_later = elsewhere and self._rules.may_have_claims(peer, found)
+            is_of_other_boot = replica is not None and not self._rules.is_of_this_boot(replica)
+            if is_of_other_boot or replica is None:
+                is_read_later = is_of_other_boot and self._rules.may_have_claims(peer, found)
                 self._note_search(peer, () if is_read_later else found.not_ahead(peer))
-            if elsewhere or (replica is None and peer != self.me and not found.waiting):
+            if is_of_other_boot or (replica is None and peer != self.me and not found.waiting):
                 self._rules.settled.add(peer)
                 self._timer.within()
             elif replica is not None:
@@ -271,7 +271,7 @@ class Recovery(Part):
         Leases that this host has already do not count: a lease made with an old disk is later than the forgotten
         leases.
         """
-        first = ReplicaSearch(0, self.history.issued_after if peer == self.me else "", ())
+        first = ReplicaSearch(commit=0, after=self.history.issued_after if peer == self.me else "", answered=())
         before = self.former.sought.get(peer) or self.former.left_behind.get(peer, first)
         after = max([before.after, *(lease.lease for lease in leases if lease.lease not in self.leases.by_number)])
         heard = sorted(member for member in {*before.answered, *answered} if not self.members.gone(member))
@@ -301,7 +301,7 @@ class Recovery(Part):
         latest = max(replica.commit, reached) if replica is not None else 0
         is_whole_needed = counts or (has_claims and self._rules.may_hide_claims(peer))
         if not (is_whole_needed or (has_claims and self._after_reboot.is_newer(peer, latest))):
-            self._fetched_late(peer, found.not_ahead(peer), 0, [])
+            self._fetched_late(peer, found.not_ahead(peer), commit=0, leases=[])
         elif peer in found.linked or (counts and self._rules.may_have_returned(peer, found)):
             self._searching = False
         elif is_whole_needed:  # an old disk may have written this replica, so the other members are asked again

@@ -171,8 +171,8 @@ class ReplicaMerge(Part):
             earlier = self.old_ring.columns(*lease.span)[1] if replaces else ()
             claims = [claim for claim in self.possession.ring.columns(*lease.span)[1] if claim not in earlier]
             away = [claim for claim in claims if claim.owner and name_of(claim.owner) != self.settings.name]
-            granted = any(claim.writer == peer or only_grants for claim in away)
-            granted &= not (is_late and was_old)
+            was_granted = any(claim.writer == peer or only_grants for claim in away)
+            was_granted &= not (is_late and was_old)
             lasting = (
                 change for change in self.register.within(*lease.span) if change.held and change.claim.owner == peer
             )
@@ -180,7 +180,7 @@ class ReplicaMerge(Part):
                 change.lease for change in lasting if change.lease.lease >= lease.lease
             )  # a claim can become a device
             proofs = (proof for proof in later if proof.lease == lease.lease or not was_old)
-            return not granted and not any(exclude_each_other(lease, proof) for proof in proofs)
+            return not was_granted and not any(exclude_each_other(lease, proof) for proof in proofs)
 
         numbers = {lease.lease for lease in own}
 

@@ -101,7 +101,7 @@ class Replicas:
                 del held[number]
             if not held:
                 del self._leases[peer]
-            self._effects.change(PutReplica(peer, None, (), numbers))
+            self._effects.change(PutReplica(peer, replica=None, leases=(), ended=numbers))
             return any(self._dropped())
         return False
 

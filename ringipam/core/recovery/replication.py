@@ -222,7 +222,8 @@ class Replication(Part):
         Linked hosts are preferred, as relays would have to send each message again. A member can be leaving for days.
         Its replica is kept current as an extra, because a recovery may find no other replica.
         """
-        reachable, able = self.members.in_reach(), self.members.staying_in_reach() or self.members.in_reach()
+        reachable = self.members.in_reach()
+        able = self.members.staying_in_reach() or self.members.in_reach()
         silent = {peer for peer, until_ms in self._silent_until_ms.items() if until_ms > self.effects.now}
         for peer in self._copies:
             if peer in silent or peer not in reachable:
@@ -307,8 +308,9 @@ class Replication(Part):
         leases = tuple(lease for lease in found.values() if lease is not None)
         ended = tuple(number for number, lease in found.items() if lease is None)
         commit = self.history.commits.number
-        current = copy.sent_all = copy.dated and not copy.changed
-        self._ask(peer, lambda number: CopyLeases(number, commit, self.settings.boot_id, leases, ended, current))
+        is_up_to_date = copy.dated and not copy.changed
+        copy.sent_all = is_up_to_date
+        self._ask(peer, lambda number: CopyLeases(number, commit, self.settings.boot_id, leases, ended, is_up_to_date))
 
     def _ask(self, peer: str, question: Callable[[int], Body]) -> None:
         copy = self._copies[peer]
@@ -453,5 +455,6 @@ class Replication(Part):
         if self._links.has_twins(asker):
             return  # the asker asks again. An old copy must first hear that its original is running (safety.md S35)
         tell_ahead(self, asker, message)
-        replicas, linked = self._replicas, tuple(self._links.neighbours())
+        replicas = self._replicas
+        linked = tuple(self._links.neighbours())
         self.effects.send(asker, ReplicasFound(message.number, replicas.infos(), linked, replicas.partial()))

@@ -39,7 +39,7 @@ class Rows:
         return bool(self.dropped or self.put)
 
 
-NO_ROWS = Rows((), ())
+NO_ROWS = Rows(dropped=(), put=())
 
 
 class Quarantine:

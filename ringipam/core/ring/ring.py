@@ -23,7 +23,7 @@ from ringipam.model.address import Range
 
 SWEEP_COST_TOKENS = 10
 """Starting a sweep takes about as long as passing this many tokens."""
-NO_CLAIM = Claim(-1, -1, "", "")
+NO_CLAIM = Claim(epoch=-1, version=-1, owner="", writer="")
 """Stands for "no claim" during a join.
 
 It is less than every claim, and no claim has its epoch and version, so it never causes a tie.

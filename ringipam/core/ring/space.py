@@ -190,7 +190,7 @@ class Space:
         With `resting`, addresses in a rest that is not strict count too. Only the highest `FRAGMENTS_MAX` fragments are
         counted. The lowest addresses are issued first, so the highest free ranges are the least fragmented.
         """
-        rests = (rest for rest in self._quarantine.within(lo, hi) if resting and not rest.strict)
+        rests = (rest for rest in self._quarantine.within(lo, hi) if not rest.strict) if resting else ()
         return total_size(islice(chain(self.free.within_reversed(lo, hi), rests), FRAGMENTS_MAX), at_most)
 
 

@@ -373,10 +373,12 @@ class Leaving(Part):
         if self.history.on_hold and not self.history.fenced:
             return  # this host may be willing in a moment, and the leaver does not ask again after a refusal
         seen = [segment for segment in self.possession.ring.segments() if segment.claim.owner == leaver]
-        willing = not self.history.on_hold and self.members.me.standing is Standing.MEMBER
+        is_willing = not self.history.on_hold and self.members.me.standing is Standing.MEMBER
         members = tuple(peer for peer in self.members.others() if peer != leaver)
         hashes = self.register.whole, self.shared.hash_of(BY_OPERATORS, leaver)
-        self.effects.send(leaver, LeaveConfirmed(depart.number, tuple(seen[:SEGMENTS_MAX]), willing, members, *hashes))
+        self.effects.send(
+            leaver, LeaveConfirmed(depart.number, tuple(seen[:SEGMENTS_MAX]), is_willing, members, *hashes)
+        )
 
 
 def check_no_holders(held: Iterable[Lease], host: str) -> None:

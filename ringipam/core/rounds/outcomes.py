@@ -99,7 +99,7 @@ class Outcomes(Part):
         if outcome.done and peer in self.shared.dhcp:
             changes = (self.register.changes[lease.at] for lease in self.register.of_machines())
             for page in pages([change for change in changes if change.claim.epoch == outcome.epoch], CHANGES_PAGE):
-                self.effects.send(peer, StoreLasting(0, (), page))
+                self.effects.send(peer, StoreLasting(number=0, segments=(), changes=page))
         self.effects.send(peer, outcome)
 
     def drop(self, epoch: int) -> None:
@@ -111,10 +111,12 @@ class Outcomes(Part):
         """The outcome of one of this peer's rounds. A round without a record was aborted."""
         found = self._rounds.get(epoch)
         if found is None:
-            return RoundOver(epoch, False, (), (), ())
+            return RoundOver(epoch, done=False, targets=(), ranges=(), segments=())
         segments = [segment for piece in found.taken for segment in self.possession.ring.segments(*piece)]
         added = () if found.targets else tuple(cidr for cidr in self.ranges.all if cidr.range in found.taken)
-        return RoundOver(epoch, True, found.targets, added, tuple(segments[:RANGES_PER_MESSAGE_MAX]))
+        return RoundOver(
+            epoch, done=True, targets=found.targets, ranges=added, segments=tuple(segments[:RANGES_PER_MESSAGE_MAX])
+        )
 
     def queried(self, member: str, query: QueryRound) -> None:
         self._doubt_takeover(member, query)

@@ -118,7 +118,7 @@ class Pledges(Part):
         if denial is None:
             self.make(coordinator, Pledge(ask.epoch, ask.targets))
             self._forced = self.members.pledges[coordinator] if self.linked(ask.targets) else None
-            if not ask.targets:
+            if ask.adds_range:
                 self.ranges.promise(Range(ask.start, ask.end))
         self.effects.send(coordinator, denial or self._view(ask))
 
@@ -127,39 +127,49 @@ class Pledges(Part):
             if ask.targets and not self.history.fenced:  # a fenced peer may never hear of an upgrade
                 self.members.check_upgraded(ask.targets, force=ask.force)
         except RequestError as error:
-            return DenyRemoval(ask.epoch, 0, "", f"{OBJECTS}{error.message}")
+            return DenyRemoval(ask.epoch, seen=0, coordinator="", reason=f"{OBJECTS}{error.message}")
         if hold := self.history.on_hold_without(ask.targets):
             # This peer may have lost a part of its view (safety.md S23).
-            return DenyRemoval(ask.epoch, 0, "", f"takes no part: {hold}")
+            return DenyRemoval(ask.epoch, seen=0, coordinator="", reason=f"takes no part: {hold}")
         if not ask.force and (heard := self.linked(ask.targets)):
-            return DenyRemoval(ask.epoch, 0, "", "", heard)
+            return DenyRemoval(ask.epoch, seen=0, coordinator="", reason="", heard=heard)
         if not ask.force and (silent := self.former.unanswered(ask.targets)):
-            return DenyRemoval(ask.epoch, 0, "", still_asks(silent))
-        if not ask.targets and (unsettled := self.holders.why_not_range(Range(ask.start, ask.end))):
-            return DenyRemoval(ask.epoch, 0, "", unsettled)
+            return DenyRemoval(ask.epoch, seen=0, coordinator="", reason=still_asks(silent))
+        if ask.adds_range and (unsettled := self.holders.why_not_range(Range(ask.start, ask.end))):
+            return DenyRemoval(ask.epoch, seen=0, coordinator="", reason=unsettled)
         return self._objection_to_round(coordinator, ask)
 
     def _objection_to_round(self, coordinator: str, ask: AskRemoval) -> DenyRemoval | None:
         """Why this round cannot run beside the other rounds and ranges that this peer knows, or None."""
         if self.members.pledges.get(coordinator) == Pledge(ask.epoch, ask.targets):
             # The same question again. The pledge holds unless a later takeover was seen since.
-            return DenyRemoval(ask.epoch, self.possession.epoch, "", "") if self.possession.epoch > ask.epoch else None
-        new = None if ask.targets else Range(ask.start, ask.end)
-        known = self.ranges.clash(new) if new else None
-        if known is not None and known.range != new:
+            if self.possession.epoch > ask.epoch:
+                return DenyRemoval(ask.epoch, seen=self.possession.epoch, coordinator="", reason="")
+            return None
+        new = Range(ask.start, ask.end) if ask.adds_range else None
+        clashing = self.ranges.clash(new) if new else None
+        if clashing is not None and clashing.range != new:
             # The coordinator does not know this range yet, and would add one that overlaps it.
-            return DenyRemoval(ask.epoch, 0, "", f"says that the cluster manages {known} already")
-        bound = self.other_coordinator(coordinator, ask.targets)
+            return DenyRemoval(
+                ask.epoch, seen=0, coordinator="", reason=f"says that the cluster manages {clashing} already"
+            )
+        rival = self.other_coordinator(coordinator, ask.targets)
         adding = [peer for peer in self._adding() if peer != coordinator]
-        if new and new != self.ranges.promised and adding and not bound:  # a peer remembers only one range (S26)
-            return DenyRemoval(ask.epoch, 0, "", f"does not know yet whether {name_of(adding[0])} has added a range")
-        if bound == self.me and coordinator < self.me:
+        is_other_range = new and new != self.ranges.promised
+        if is_other_range and adding and not rival:  # a peer remembers only one range (S26)
+            return DenyRemoval(
+                ask.epoch,
+                seen=0,
+                coordinator="",
+                reason=f"does not know yet whether {name_of(adding[0])} has added a range",
+            )
+        if rival == self.me and coordinator < self.me:
             self.end(self.me)  # the coordinator with the lesser id has priority
-            bound = self.other_coordinator(coordinator, ask.targets)
-        if bound:
-            return DenyRemoval(ask.epoch, 0, bound, "")
+            rival = self.other_coordinator(coordinator, ask.targets)
+        if rival:
+            return DenyRemoval(ask.epoch, seen=0, coordinator=rival, reason="")
         if ask.epoch <= self.possession.epoch:
-            return DenyRemoval(ask.epoch, self.possession.epoch, "", "")
+            return DenyRemoval(ask.epoch, seen=self.possession.epoch, coordinator="", reason="")
         return None
 
     def _view(self, ask: AskRemoval) -> PromiseRemoval:
@@ -186,20 +196,20 @@ class Pledges(Part):
                 until = changes[fitting].address
                 del changes[fitting:]
         ranges = tuple(Range(start, min(end, until)) for start, end in wanted if start < until)
-        same = self.electorate_hash(ask.targets) == ask.electorate
+        has_same_electorate = self.electorate_hash(ask.targets) == ask.electorate
         leased = list(self.leased_not_possessed().within(ask.start, ask.end))
         return PromiseRemoval(
-            ask.epoch,
-            until,
-            ranges,
-            tuple(told),
-            tuple(piece for within in ranges for piece in self.possession.owned_not_suspended(*within)),
-            () if same else tuple(self.members.others()),
-            covering_ranges(leased, RANGES_PER_MESSAGE_MAX),
-            ask.asked_ms,
-            tuple(changes),
+            epoch=ask.epoch,
+            end=until,
+            ranges=ranges,
+            segments=tuple(told),
+            possessed=tuple(piece for within in ranges for piece in self.possession.owned_not_suspended(*within)),
+            members=() if has_same_electorate else tuple(self.members.others()),
+            leased=covering_ranges(leased, RANGES_PER_MESSAGE_MAX),
+            asked_ms=ask.asked_ms,
+            lasting=tuple(changes),
             is_rough=len(leased) > RANGES_PER_MESSAGE_MAX,
-            routed=() if ask.targets else covering_ranges(self.routed(ask.start, ask.end), RANGES_PER_MESSAGE_MAX),
+            routed=covering_ranges(self.routed(ask.start, ask.end), RANGES_PER_MESSAGE_MAX) if ask.adds_range else (),
             running=tuple(self.members.still_running),
         )
 
@@ -273,7 +283,7 @@ class Pledges(Part):
             for peer in pledge.targets
             if self._links.link_to(peer) is None and self.members.heard_ms.get(peer, 0) < self.effects.now - ALIVE_MS
         )
-        if not pledge.targets or any(peer not in silent and not self.members.gone(peer) for peer in pledge.targets):
+        if pledge.adds_range or any(peer not in silent and not self.members.gone(peer) for peer in pledge.targets):
             self.members.await_outcome(coordinator, pledge)
         if all(map(self.members.gone, silent)):
             self.end(coordinator)  # departed peers are fenced off without a pledge
@@ -292,14 +302,15 @@ class Pledges(Part):
 
     def _forget_range(self) -> None:
         """Forget the range that was promised, once the outcome of that round is known."""
-        if all(pledge.targets for pledge in (*self.members.pledges.values(), *self.members.awaited.values())):
+        pledges = (*self.members.pledges.values(), *self.members.awaited.values())
+        if not any(pledge.adds_range for pledge in pledges):
             self.ranges.promise(None)
 
     def _adding(self) -> list[str]:
         """The other members that may have added a range without this peer knowing."""
         pledges = (*self.members.pledges.items(), *self.members.awaited.items())
         return [
-            peer for peer, pledge in pledges if not pledge.targets and peer != self.me and not self.members.gone(peer)
+            peer for peer, pledge in pledges if pledge.adds_range and peer != self.me and not self.members.gone(peer)
         ]
 
     def _tell_range(self) -> None:
@@ -309,17 +320,20 @@ class Pledges(Part):
         knows the outcome, and the member that wrote the document may be down by then.
         """
         new = self.ranges.promised
-        texts = dict.fromkeys(self._adding(), f'["{_cidr_text(new)}"]') if new and new.start in ALL_ADDRESSES else {}
+        texts: dict[str, str] = {}
+        if new and new.start in ALL_ADDRESSES:
+            texts = dict.fromkeys(self._adding(), f'["{_cidr_text(new)}"]')
         if not self.ranges.proposed and not self.history.on_hold:
             texts[self.me] = ""
         for coordinator, text in texts.items():
-            if self.shared.contents.get(name := f"{ADDING}{coordinator}", "") != text and not self.history.fenced:
+            name = f"{ADDING}{coordinator}"
+            if self.shared.contents.get(name, "") != text and not self.history.fenced:
                 with suppress(RequestError):  # there are too many documents
                     self.shared.change({name: text})
 
     def mark_removed(self, targets: Sequence[str]) -> None:
         for peer in targets:
-            known = self.members.get(peer) or Member(peer, "", 0, Health.DEAD, ())
+            known = self.members.get(peer) or Member(peer, address="", incarnation=0, health=Health.DEAD, free=())
             self.members.learn([known._replace(health=Health.DEAD, standing=Standing.REMOVED)], self.me)
             self.members.note_stopped(peer)
             self.members.outcome_known(peer)  # this removal has also collected what that peer's rounds changed

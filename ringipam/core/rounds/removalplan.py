@@ -103,10 +103,10 @@ class RemovalPlans(Part):
 
     def _known_of(self, peer: str, found: Found) -> TargetReport:
         """Report how long a target has been silent (None if it is not), and its leases (None without a replica)."""
-        away = not self.members.reachable(peer)
+        is_unreachable = not self.members.reachable(peer)
         return TargetReport(
             peer,
-            self.members.unreachable_s(peer, self.effects.now) if away else None,
+            self.members.unreachable_s(peer, self.effects.now) if is_unreachable else None,
             found.replicas[peer][0].leases if peer in found.replicas else None,
         )
 
@@ -127,6 +127,6 @@ class RemovalPlans(Part):
         return RequestError(
             "nothing was removed: a host that is only out of reach keeps its addresses, and nobody else issues them."
             f" With a removal, the containers there lose about {count_text(self._in_use(targets, found), 'address')}."
-            f" Check that {names} {'are' if targets[1:] else 'is'} switched off or destroyed for good. Then say so"
+            f" Check that {names} {'are' if len(targets) > 1 else 'is'} switched off or destroyed for good. Then say so"
             " with --off"
         )

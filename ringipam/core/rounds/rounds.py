@@ -118,15 +118,17 @@ class Rounds(Part):
             self._plans.answer(request, targets, dry_run=verb.dry_run)
         else:
             alive_due_ms = self.effects.now + min(verb.timeout_ms, ALIVE_WAIT_MS)
-            again = all(map(self.members.gone, targets))
-            self._wait(_Request(request, targets, verb.force, verb.timeout_ms, alive_due_ms, needs_round=again))
+            are_all_gone = all(map(self.members.gone, targets))
+            self._wait(_Request(request, targets, verb.force, verb.timeout_ms, alive_due_ms, needs_round=are_all_gone))
 
     def _add(self, request: int, verb: AddRange) -> None:
         self._plans.check_ring()
         self._plans.check_able(())
         if (clash := self._plans.clash(verb.range)) is not None:
             raise clash
-        self._wait(_Request(request, (), False, verb.timeout_ms, NEVER, verb.range))
+        self._wait(
+            _Request(request, targets=(), force=False, timeout_ms=verb.timeout_ms, alive_due_ms=NEVER, range=verb.range)
+        )
 
     def _wait(self, request: _Request) -> None:
         self._requests.add(request.number, request, request.timeout_ms)
@@ -234,7 +236,7 @@ class Rounds(Part):
             valid_from_ms=now,
             departures=self.members.departures,
         )
-        self._outcomes.store(epoch, Round(request.targets, False, ()))
+        self._outcomes.store(epoch, Round(request.targets, done=False, taken=()))
         self.pledges.make(self.me, Pledge(epoch, request.targets))
         self._ask_members(self._current)
         self._conclude(self._current)
@@ -356,9 +358,11 @@ class Rounds(Part):
         electorate = self.pledges.electorate(current.targets)
         missing = [peer for peer in electorate if peer not in current.views]
         if missing:
-            waited = self.effects.now - current.began_ms >= FORCE_WAIT_MS
+            has_waited = self.effects.now - current.began_ms >= FORCE_WAIT_MS
             has_objection = any(current.denied.get(peer, "").startswith(OBJECTS) for peer in missing)
-            if has_objection or not current.force or (not waited and any(map(self.members.reachable, missing))):
+            if has_objection or not current.force:
+                return
+            if not has_waited and any(map(self.members.reachable, missing)):
                 return
         if self._scopes.ranges_to_ask(current) != current.asked_ranges:
             self._ask_members(current)
@@ -400,7 +404,7 @@ class Rounds(Part):
         self._current = None
         # Announce the whole scope: members need it before they confirm the targets' lasting leases again (S29).
         whole = scope if current.range is None else (current.range.range,)
-        self._outcomes.store(current.epoch, Round(current.targets, True, whole))
+        self._outcomes.store(current.epoch, Round(current.targets, done=True, taken=whole))
         if current.range is not None:
             self.ranges.learn((current.range,))
             self.ranges.propose(None)
@@ -512,5 +516,5 @@ def _alive_error(alive: Sequence[str], reporter: str) -> RequestError:
     names = ", ".join(map(name_of, alive))
     return RequestError(
         f"nothing was removed: {name_of(reporter)} has a connection with {names}. Run `ringipam leave` on {names}, or"
-        f" switch {'the machines' if alive[1:] else 'the machine'} off for good and try again"
+        f" switch {'the machines' if len(alive) > 1 else 'the machine'} off for good and try again"
     )

@@ -105,7 +105,8 @@ class Scopes(Part):
 
     def to_take(self, segment: Segment, current: OpenRound) -> list[Range]:
         """The parts of a segment that nobody possesses any more (safety.md S8)."""
-        owner, whole = segment.claim.owner, Range(segment.start, segment.end)
+        owner = segment.claim.owner
+        whole = Range(segment.start, segment.end)
         if current.range is not None:
             return [] if owner else [whole]  # a host that is gone now may have added the same range before
         if self.pledges.removed_or_target(owner, current.targets):
@@ -150,11 +151,11 @@ class Scopes(Part):
             for span in view.leased:
                 if (part := piece.intersect(span)) is None:
                     continue
-                known = [Range(lease.at, lease.at + 1) for lease in self.register.held_within(*part)]
-                for given in difference([part], [*divided.within(*part), *known, *contested.within(*part)]):
+                lasting = [Range(lease.at, lease.at + 1) for lease in self.register.held_within(*part)]
+                for given in difference([part], [*divided.within(*part), *lasting, *contested.within(*part)]):
                     found.append((given, member))
                     divided.add(*given)
-        return sorted([*found, *((left, self.me) for left in difference([piece], divided))])
+        return sorted([*found, *((remainder, self.me) for remainder in difference([piece], divided))])
 
     def contested(self, pieces: Intervals, current: OpenRound) -> list[tuple[Range, tuple[str, str]]]:
         """The parts of `pieces` that two hosts lease, each with the two hosts.
@@ -172,7 +173,9 @@ class Scopes(Part):
         leased: dict[str, Iterable[Range]] = {peer: view.leased for peer, view in current.views.items()}
         leased[self.me] = self.pledges.leased_not_possessed()
         parts = {peer: Intervals(part for span in leased[peer] for part in pieces.within(*span)) for peer in leased}
-        exact = (peer for peer in current.views if peer not in rough and peer != self.me and current.range is None)
+        exact: list[str] = []
+        if current.range is None:
+            exact = [peer for peer in current.views if peer not in rough and peer != self.me]
         beside_lasting = [
             (Range(*lease.span), (self.me, peer))
             for peer in exact

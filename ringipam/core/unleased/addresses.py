@@ -333,9 +333,11 @@ class UnleasedAddresses:
             # If a member is behind a bridge, other devices can be there too. Until all members have reported their
             # needs, a member may be behind any bridge.
             members = set(self._members_addresses())
-            silent = not self._shared.needs.keys() >= set(self._members.others())
+            is_any_silent = not self._shared.needs.keys() >= set(self._members.others())
             outer = (
-                nets for nets in bridges if silent or any(at in network.range for network in nets for at in members)
+                nets
+                for nets in bridges
+                if is_any_silent or any(at in network.range for network in nets for at in members)
             )
             near = (*own, *(network for nets in outer for network in nets))
             ranges = tuple(network.range for network in near)
@@ -442,7 +444,8 @@ class UnleasedAddresses:
         found = list(islice(self.wanted, WANTED_MAX))
         for address in found:
             del self.wanted[address]
-        self._searched, self._returns_at_search = set(found), self._members.returns
+        self._searched = set(found)
+        self._returns_at_search = self._members.returns
         return found
 
     def heard(
@@ -465,7 +468,8 @@ class UnleasedAddresses:
             answers = {address: answer for address, answer in answers.items() if answer}
         if (near, bridged) != self._told:
             self._clear.clear()
-            self.wanted, self._searched = {}, set()
+            self.wanted = {}
+            self._searched = set()
             self._effects.retry_requests = True
         self._told = near, bridged
         self._heard_ms = now
@@ -484,7 +488,8 @@ class UnleasedAddresses:
             if (address in self.taken or address in self._clear) and self.is_groups(address):
                 self.begins(address)
         if not is_searching:
-            left, self._searched = self._searched.difference(answers), set()
+            left = self._searched.difference(answers)
+            self._searched = set()
             self.want(left)  # the daemon has not reached these yet
         self._effects.retry_requests |= bool(answers)
 

@@ -64,7 +64,8 @@ class Gateways:
 
         A holder refuses any gateway. A mere doubt refuses only a new gateway, or no container could start anywhere.
         """
-        address, shown = verb.address, address_text(verb.address)
+        address = verb.address
+        shown = address_text(verb.address)
         owner = self._possession.ring.at(address).owner
         leases, answers, silent = heard
         if (ended := self.offered_to_machine(address)) is not None:

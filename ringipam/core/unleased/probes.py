@@ -79,7 +79,8 @@ class ProbeExchange(Part):
         in_blocks = frozenset(filter(self._is_in_block, self.unleased.leased_own))
         if in_blocks != self.unleased.own_in_blocks:
             self.unleased.own_in_blocks = in_blocks
-        needs, kept = self._with_lost(needs), self._with_lost(kept)
+        needs = self._with_lost(needs)
+        kept = self._with_lost(kept)
         self._note_own(needs, kept)
         self._note_found()
         gone = (at for at in self._had_ms if at not in told and not self._is_ours(at))
@@ -154,8 +155,10 @@ class ProbeExchange(Part):
         """Whether an address has a holder, here or perhaps on another host."""
         if self.unleased.is_searched(address) and self._is_in_block(address):
             return False  # a claim waits for this answer
-        elsewhere = self.ranges.of(address) is not None and not self.possession.possesses(address, address + 1)
-        return elsewhere or self._lease_of(address) is not None
+        is_possessed_elsewhere = self.ranges.of(address) is not None and not self.possession.possesses(
+            address, address + 1
+        )
+        return is_possessed_elsewhere or self._lease_of(address) is not None
 
     def _is_ours(self, address: int) -> bool:
         """Whether an address is here for a holder with a lease. An address claimed for the host is the host's own."""

@@ -26,7 +26,7 @@ class Claim(NamedTuple):
         return self.epoch, self.version
 
 
-NOBODY = Claim(0, 0, "", "")
+NOBODY = Claim(epoch=0, version=0, owner="", writer="")
 """The claim of addresses that nobody is known to own. It is less than every claim that has an owner."""
 
 

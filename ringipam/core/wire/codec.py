@@ -112,7 +112,9 @@ def _read_first_greeting(reader: Reader) -> Hello:
     S25).
     """
     _, oldest, newest, sender, managed, cluster = _read_first_fields(reader)
-    return Hello(oldest, newest, sender, (parse_range(managed),), cluster, "", 0, observer=False, boot=0)
+    return Hello(
+        oldest, newest, sender, (parse_range(managed),), cluster, address="", incarnation=0, observer=False, boot=0
+    )
 
 
 def _read(reader: Reader) -> Message:

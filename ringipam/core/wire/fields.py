@@ -130,8 +130,8 @@ def _can_be_managed(cidr: Cidr) -> bool:
 
 def _are_apart(ranges: tuple[Cidr, ...]) -> bool:
     """Return whether one ring can manage all these ranges. Correct peers send them in order."""
-    mixed = any(cidr.family == 6 and cidr.range.intersect(Range(IPV4, IPV4_END)) for cidr in ranges)
-    return not mixed and all(lower.range.end <= upper.start for lower, upper in pairwise(ranges))
+    mixes_families = any(cidr.family == 6 and cidr.range.intersect(Range(IPV4, IPV4_END)) for cidr in ranges)
+    return not mixes_families and all(lower.range.end <= upper.start for lower, upper in pairwise(ranges))
 
 
 Block = Annotated[Cidr, record_of(Cidr, Wide, Annotated[int, 128])]

@@ -55,8 +55,8 @@ def _read_labels(reader: Reader) -> dict[str, str]:
 
 
 def _is_possible(lease: Lease) -> bool:
-    same_family = lease.subnet.version == lease.address.version
-    return bool(lease.lease and lease.id and same_family and lease.prefix_len <= lease.address.max_prefixlen)
+    is_same_family = lease.subnet.version == lease.address.version
+    return bool(lease.lease and lease.id and is_same_family and lease.prefix_len <= lease.address.max_prefixlen)
 
 
 LeaseId = Annotated[str, limits.LEASE_LENGTH_MAX]

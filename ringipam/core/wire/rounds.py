@@ -41,6 +41,11 @@ class AskRemoval(Body):
     register: Hash = b""
     """A hash of the lasting leases that the coordinator knows in `ranges`."""
 
+    @property
+    def adds_range(self) -> bool:
+        """A round without targets adds a range."""
+        return not self.targets
+
 
 @message(31)
 class PromiseRemoval(Body):

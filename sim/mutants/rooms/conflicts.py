@@ -114,7 +114,7 @@ TESTED = (
         "S34",
         "new-peer-is-not-heard",
         "A conflict ends with the removal of a former peer, whose host has the leases now.",
-        Edit(Resolutions._successors, "if is_unique and", "if False and"),
+        Edit(Resolutions._successors, "if name_of(member) == name", "if False"),
     ),
     caught_by_tests(
         "S36",

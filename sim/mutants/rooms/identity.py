@@ -33,7 +33,7 @@ TESTED = (
         "Histories are compared by their length, not by their hashes.",
         Edit(CommitHistory.objection, "if position.number > self._last_of(position.nonce):", "if False:"),
         Edit(CommitHistory.objection, 'known == position.head else "', 'True else "'),
-        Edit(CommitHistory.objection, "if forgotten else", "if True else"),
+        Edit(CommitHistory.objection, "if is_forgotten else", "if True else"),
     ),
     caught_by_tests(
         "S13",

@@ -254,7 +254,7 @@ TESTED = (
         "S25",
         "some-seeds-are-enough",
         "A ring is founded before all seeds agree.",
-        Edit(Election._terms, "if agreed else None", "if True else None"),
+        Edit(Election._terms, "if is_agreed else None", "if True else None"),
     ),
     caught_by_tests(
         "S5",

@@ -165,7 +165,7 @@ MUTANTS = (
         (
             Edit(
                 Possession._apply_change,
-                "if mine:\n            self.listener.lost(start, end)",
+                "if was_mine:\n            self.listener.lost(start, end)",
                 "pass",
             ),
         ),
@@ -262,7 +262,7 @@ MUTANTS = (
         "S20",
         "A range whose grant was lost, and of whose rests nothing is known, is issued at once.",
         ("ReleasedAddressesRest",),
-        (Edit(Possession._apply_change, "rests = () if is_unused else", "rests = () if not taken else"),),
+        (Edit(Possession._apply_change, "rests = () if is_unused else", "rests = () if not may_be_in_use else"),),
         shown=Shown(10, seconds=80),
     ),
     Mutant(
@@ -413,7 +413,7 @@ TESTED = (
         "S20",
         "taken-over-addresses-rest-briefly",
         "The quarantine of addresses that were taken over may be cut short.",
-        Edit(Possession._apply_change, "strict=taken", "strict=False"),
+        Edit(Possession._apply_change, "strict=may_be_in_use", "strict=False"),
     ),
     caught_by_tests(
         "S20",

@@ -101,13 +101,13 @@ TESTED = (
         "S27",
         "restores-what-others-own",
         "A host takes over a lease whose address its former peer had granted to another host.",
-        Edit(ReplicaMerge.restorable, "return not granted and ", "return "),
+        Edit(ReplicaMerge.restorable, "return not was_granted and ", "return "),
     ),
     caught_by_tests(
         "S27",
         "old-grant-proves-a-release",
         "A host drops a lease of a late replica, as its old disk has granted the address.",
-        Edit(ReplicaMerge.restorable, "granted &= not (is_late and was_old)", "pass"),
+        Edit(ReplicaMerge.restorable, "was_granted &= not (is_late and was_old)", "pass"),
     ),
     caught_by_tests(
         "S27",

@@ -87,7 +87,7 @@ MUTANTS = (
                 "1 + max(claim.epoch for _, claim in self.possession.ring.tokens())",
             ),
             Edit(Pledges._objection_to_round, "if ask.epoch <= self.possession.epoch:", "if False:"),
-            Edit(Pledges._objection_to_round, "if self.possession.epoch > ask.epoch else None", "if False else None"),
+            Edit(Pledges._objection_to_round, "if self.possession.epoch > ask.epoch:", "if False:"),
         ),
         explored=Explored("removal-upon-removal", 14, "a conflict was recorded", turns="33321311312322"),
     ),
@@ -224,7 +224,7 @@ TESTED = (
         "S23",
         "the-fenced-inherit",
         "A fenced member consents to be an heir.",
-        Edit(Leaving.departed, "willing = not self.history.on_hold and", "willing ="),
+        Edit(Leaving.departed, "is_willing = not self.history.on_hold and", "is_willing ="),
     ),
     caught_by_tests(
         "S29",
@@ -254,7 +254,7 @@ TESTED = (
         "S9",
         "no-coordinator-gives-way",
         "If two coordinators compete, neither aborts its round.",
-        Edit(Pledges._objection_to_round, "bound == self.me and coordinator < self.me", "False"),
+        Edit(Pledges._objection_to_round, "rival == self.me and coordinator < self.me", "False"),
     ),
     caught_by_tests(
         "S10",

@@ -55,7 +55,8 @@ def may_have_left_group(voter: Part, address: int, peer: str) -> bool:
         return False  # its lease decides
     if not voter.unleased.is_groups(address):
         return True
-    name, member = voter.shared.group_at[address], voter.members.get(peer)
+    name = voter.shared.group_at[address]
+    member = voter.members.get(peer)
     has_it = member is not None and member.serving is not None and name in member.serving.holds
     return voter.shared.plan.group[name].mode == AVAILABLE and not has_it
 
@@ -89,7 +90,8 @@ class GroupUse(Part):
         """
         if (self.settings.verify and not self.is_introduced) or self.effects.now < self.history.listens_until_ms:
             return True
-        known, heard = self.history.known_before, self.members.heard_ms.keys()
+        known = self.history.known_before
+        heard = self.members.heard_ms.keys()
         return known is not None and heard.isdisjoint(known) and heard.isdisjoint(self.possession.ring.owners())
 
     def may_use(self, name: str, group: Group, address: int) -> bool:
@@ -146,13 +148,14 @@ class GroupUse(Part):
         Only in mode `majority`, where the voters decide on which host the address is up.
         """
         heir = self.shared.group_at.get(lease.at, "")
-        able = heir and self.possession.possesses(lease.at, lease.at + 1)
-        return heir if able and self.shared.plan.group[heir].mode != AVAILABLE and lease.mode == MAJORITY else ""
+        can_pass_on = heir and self.possession.possesses(lease.at, lease.at + 1)
+        return heir if can_pass_on and self.shared.plan.group[heir].mode != AVAILABLE and lease.mode == MAJORITY else ""
 
     def due_to_end(self, unused: Iterable[int]) -> list[int]:
         """Return the addresses whose leases may end by now. `unused` are all of `left_by_groups` that have no heir."""
-        is_known, now = self.shared.compared or not self.members.others(), self.effects.now
-        self._unused_ms = {at: self._unused_ms.get(at, now) for at in unused if is_known}
+        is_known = self.shared.compared or not self.members.others()
+        now = self.effects.now
+        self._unused_ms = {at: self._unused_ms.get(at, now) for at in unused} if is_known else {}
         return [address for address, since_ms in self._unused_ms.items() if now >= since_ms + UNUSED_MS]
 
     def labels(self, lease: Lease) -> dict[str, str]:

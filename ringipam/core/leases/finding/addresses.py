@@ -192,8 +192,8 @@ class AddressFinder(BaseFinder):
     def _has_withheld(self, source: Source, taken: list[int]) -> bool:
         """Whether this host has addresses in the source that it may issue later."""
         issuable = self.ranges.issuable(source)
-        resting = any(self.table.space.has_strict_rest(*piece) for piece in self._available(source, taken))
-        return resting or self.possession.awaits_round(*issuable)
+        has_strict_rest = any(self.table.space.has_strict_rest(*piece) for piece in self._available(source, taken))
+        return has_strict_rest or self.possession.awaits_round(*issuable)
 
     # ── other hosts' addresses ───────────────────────────────────────────────────────────────────
 
@@ -223,8 +223,8 @@ class AddressFinder(BaseFinder):
                 item.waiter = self._searches.add_waiter(issuable, self._demand.of(issuable), exact=False)
             if self._awaits_donors(item, item.waiter) or not self._searches.owners(issuable).complete:
                 return True
-            reached = all(map(self.members.reachable, self._searches.owners(issuable).others))
-            if not reached and self.effects.now < item.since_ms + RELINK_MS:
+            are_owners_reachable = all(map(self.members.reachable, self._searches.owners(issuable).others))
+            if not are_owners_reachable and self.effects.now < item.since_ms + RELINK_MS:
                 return True
             if not is_last or item.sources.held_back:
                 item.stop_search(self._searches)
@@ -237,7 +237,8 @@ class AddressFinder(BaseFinder):
             elif any(self._has_withheld(source, taken) for source in sources):
                 return True
             else:
-                text, holders = item.sources.text(), self._obstacles.owners(issuable, item.waiter)
+                text = item.sources.text()
+                holders = self._obstacles.owners(issuable, item.waiter)
                 why = self._obstacles.why_full(list(map(self.ranges.issuable, sources)), holders)
                 raise NoSpaceError(f"no free address in {text}: {why}", holders=holders)
 

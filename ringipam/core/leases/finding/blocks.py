@@ -32,11 +32,12 @@ class BlockItem(Item):
 
 class BlockFinder(BaseFinder):
     def find(self, item: BlockItem, verb: AllocateBlock) -> Found | Wait:
-        leases, sources = self.leases.of(verb.id), item.sources
+        leases = self.leases.of(verb.id)
+        sources = item.sources
         wanted = sources.listed or sources.current + sources.held_back
         for lease in sources.in_listed(leases) if sources.listed else leases:
-            inside = any(source.subnet.range.covers(lease.block.range) for source in wanted)
-            if lease.class_ == BLOCK and lease.prefix_len == verb.prefix_len and inside:
+            is_in_wanted_subnet = any(source.subnet.range.covers(lease.block.range) for source in wanted)
+            if lease.class_ == BLOCK and lease.prefix_len == verb.prefix_len and is_in_wanted_subnet:
                 return self._existing(lease, verb)
         if self._must_wait():
             return Wait.HOST

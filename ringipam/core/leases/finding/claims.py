@@ -24,7 +24,8 @@ from ringipam.model.lease import BLOCK, LASTING, Lease
 
 class ClaimFinder(BaseFinder):
     def find(self, item: Item, verb: ClaimAddress) -> Found | Wait:
-        subnet, class_ = enclosing(verb.address, verb.prefix_len), class_of(verb, self._lasting)
+        subnet = enclosing(verb.address, verb.prefix_len)
+        class_ = class_of(verb, self._lasting)
         within = subnet.range if class_ not in LASTING and self.ranges.names_block(verb, subnet) else None
         if (holder := self.holders.holder(verb.address, within)) is not None:
             lease = holder.lease
