@@ -14,8 +14,10 @@ from ringipam.model.lease import ALSO_ON, DESCRIPTION, TICKET, VIA, check_descri
 
 def own_labels(labels: object) -> dict[str, str]:
     """Return labels that a user may set, or raise RequestError."""
-    if isinstance(labels, Mapping) and isinstance(note := labels.get(DESCRIPTION), str):
-        labels = {**labels, DESCRIPTION: check_description(note)}
+    if isinstance(labels, Mapping):
+        note = labels.get(DESCRIPTION)
+        if isinstance(note, str):
+            labels = {**labels, DESCRIPTION: check_description(note)}
     found = check_labels(labels)
     if ours := found.keys() & {TICKET, ALSO_ON}:
         raise RequestError(f"the label {min(ours)} is set by the daemon")

@@ -190,7 +190,8 @@ class Operation:
 
     def parse(self, given: Mapping[str, Any]) -> Verb:
         """Return the request for arguments with the library's names. Raises RequestError."""
-        values, unset = self._defaults.copy(), self._unset
+        values = self._defaults.copy()
+        unset = self._unset
         for name, value in given.items():  # as in `plain`, but one loop is cheaper than two
             if value is unset[name]:  # true of most fields of a request by HTTP
                 continue
@@ -225,8 +226,10 @@ class Operation:
             hint = hint | None if outer.default is None else hint
             parameters.append(parameters[0].replace(name=outer.parameter, default=outer.default, annotation=hint))
         usual = None if self.answer is type(None) else f"results.{dict_name(self.answer)}"
-        own = self.kind.result is not Request.result
-        return Signature(parameters, return_annotation=signature(self.kind.result).return_annotation if own else usual)
+        has_own_result = self.kind.result is not Request.result
+        return Signature(
+            parameters, return_annotation=signature(self.kind.result).return_annotation if has_own_result else usual
+        )
 
     def docstring(self) -> str:
         """Return the method's docstring: the request's docstring and its parameters."""
@@ -260,7 +263,8 @@ class _Method:
 
         method: Any = waiting if self._owner is AsyncMethods else blocking
         method.__name__, method.__qualname__ = name, f"{self._owner.__name__}.{name}"
-        method.__doc__, method.__signature__ = self._operation.docstring(), shape
+        method.__doc__ = self._operation.docstring()
+        method.__signature__ = shape
         setattr(self._owner, name, method)
         return method.__get__(instance, owner)
 

@@ -190,10 +190,12 @@ def parse_interface(text: str) -> tuple[int, int]:
     """Parse `ADDRESS/LEN` into `(address, prefix_len)`; raises RequestError."""
     host, slash, length = typed(text).partition("/")
     address = parse_address(host)
-    written = slash and length.isascii() and length.isdecimal() and len(length) <= 3  # int() rejects long texts
+    is_length_decimal = (
+        slash and length.isascii() and length.isdecimal() and len(length) <= 3
+    )  # int() rejects long texts
     bits = 32 if family_of(address) == 4 else 128
-    if not written or int(length) > bits or (":" in host and bits == 32):
-        why = f" (LEN is at most {bits})" if written and int(length) > bits else ""
+    if not is_length_decimal or int(length) > bits or (":" in host and bits == 32):
+        why = f" (LEN is at most {bits})" if is_length_decimal and int(length) > bits else ""
         raise RequestError(f"not of the form ADDRESS/LEN: {text!r}{why}")
     return address, int(length)
 

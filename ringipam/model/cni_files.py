@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-BIN_DIR, CONF_DIR = Path("/opt/cni/bin"), Path("/etc/cni/net.d")
+BIN_DIR = Path("/opt/cni/bin")
+CONF_DIR = Path("/etc/cni/net.d")
 SUFFIXES = ".conf", ".conflist", ".json"
 """Of the files that runtimes take for networks."""
 CONFLIST = "10-ringipam.conflist"

@@ -334,7 +334,8 @@ class Config:
 
     def __post_init__(self) -> None:
         for setting in fields(self):
-            value, hint = getattr(self, setting.name), str(setting.type)
+            value = getattr(self, setting.name)
+            hint = str(setting.type)
             convert_to = CONVERTERS.get(hint.removesuffix(" | None"))  # a subclass may have fields of other types
             if convert_to and not (value is None and hint.endswith(" | None")):
                 object.__setattr__(self, setting.name, convert_to(setting.name, value))
@@ -491,7 +492,8 @@ class Config:
     @property
     def domain(self) -> str:
         """That of DNS, in lower case and without a final dot."""
-        if not is_dns_name(domain := typed(self.dns_domain).lower().removesuffix(".")) or len(domain) > DOMAIN_MAX:
+        domain = typed(self.dns_domain).lower().removesuffix(".")
+        if not is_dns_name(domain) or len(domain) > DOMAIN_MAX:
             raise RequestError(f"--dns-domain is a name such as ringipam.internal, not {self.dns_domain[:80]!r}")
         return domain
 
@@ -499,8 +501,10 @@ class Config:
     def dns_endpoint(self) -> tuple[str, int]:
         with suppress(RequestError):
             host, port = parse_endpoint(typed(self.dns_listen), 53)
-            if port and not (address := to_address(parse_address(host))).is_unspecified:
-                return str(address), port
+            if port:
+                address = to_address(parse_address(host))
+                if not address.is_unspecified:
+                    return str(address), port
         raise RequestError(f"--dns-listen is one address of this host, with or without a port, not {self.dns_listen!r}")
 
     @property
@@ -527,8 +531,10 @@ class Config:
 def _name_server(text: str) -> tuple[str, int]:
     with suppress(RequestError):
         host, port = parse_endpoint(typed(text), 53)
-        if port and not (address := to_address(parse_address(host))).is_unspecified:
-            return str(address), port
+        if port:
+            address = to_address(parse_address(host))
+            if not address.is_unspecified:
+                return str(address), port
     raise RequestError(f"--dns-upstream is the address of a name server, with or without a port, not {text[:80]!r}")
 
 

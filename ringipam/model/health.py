@@ -69,9 +69,9 @@ def _check_command(name: str) -> None:
 def _is_http(text: str) -> bool:
     try:
         parts = urlsplit(text)
-        known = parts.scheme in ("http", "https") and parts.port != 0
+        has_scheme_and_port = parts.scheme in ("http", "https") and parts.port != 0
         (parts.hostname or "").encode("idna")
     except ValueError:  # not a port, or not the name of a host
         return False
-    clean = text.isascii() and text.isprintable() and " " not in text
-    return known and clean and bool(parts.hostname) and "@" not in parts.netloc
+    is_clean = text.isascii() and text.isprintable() and " " not in text
+    return has_scheme_and_port and is_clean and bool(parts.hostname) and "@" not in parts.netloc

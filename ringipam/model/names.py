@@ -39,7 +39,7 @@ def check_tags(tags: Sequence[str]) -> None:
 def names_text(names: Sequence[str], most: int = 10) -> str:
     """List the first names of hosts for a message."""
     distinct = list(dict.fromkeys(names))
-    return ", ".join(distinct[:most]) + (f" and {len(distinct) - most} more" if distinct[most:] else "")
+    return ", ".join(distinct[:most]) + (f" and {len(distinct) - most} more" if len(distinct) > most else "")
 
 
 def may_mean(text: str, name: str) -> bool:

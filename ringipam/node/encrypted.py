@@ -19,7 +19,8 @@ class Encrypted:
 
     def __init__(self, stream: trio.SocketStream, context: ssl.SSLContext, *, server: bool) -> None:
         self._stream = stream
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=server)
 
     async def shake_hands(self) -> None:

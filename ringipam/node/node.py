@@ -169,7 +169,8 @@ class Node(public.Node):
 
     def watch(self, read: Callable[[Peer], object]) -> Watch:
         """Return a watch for the life of this node. A new peer counts as a change."""
-        self._watches.append(watch := Watch(read))
+        watch = Watch(read)
+        self._watches.append(watch)
         return watch
 
     @property
@@ -271,10 +272,11 @@ class Node(public.Node):
         """Refuse new requests, and wait until all decisions are durable and every caller has an answer."""
         if self._is_forked:
             return
-        again, self._closing = self._closing, True
+        was_closing, self._closing = self._closing, True
         self._replaced.set()
-        if isinstance(driver := self._backend, Driver):  # a commit that fails meanwhile replaces the backend
-            if not again:  # a driver that has finished would not answer
+        driver = self._backend
+        if isinstance(driver, Driver):  # a commit that fails meanwhile replaces the backend
+            if not was_closing:  # a driver that has finished would not answer
                 with suppress(RingIpamError), _shortly():
                     await trio.sleep(0)  # callers that share a commit begin it first
                     await driver.ask(Farewell())

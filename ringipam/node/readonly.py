@@ -63,5 +63,5 @@ class ReadOnlyView:
             answer.state = "refusing"
             answer.reason = self.failure.message
             answer.serving = False
-            answer.peers = HealthReport(0, 0, 0)  # there are no connections
+            answer.peers = HealthReport(alive=0, suspect=0, dead=0)  # there are no connections
         return answer

@@ -33,7 +33,8 @@ class ReloadedFiles(Generic[T]):
 
     async def look(self, in_thread: InThread) -> None:
         """Check the files, and load a change once it is complete, as writing several files takes a moment."""
-        before, self._seen = self._seen, list(map(_stamp, self._files))
+        before = self._seen
+        self._seen = list(map(_stamp, self._files))
         if self._taken == self._seen or before != self._seen:
             return
         self._taken = self._seen

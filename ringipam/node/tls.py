@@ -93,7 +93,8 @@ def _certificates(pem: str) -> list[x509.Certificate]:
 
 def refusal_reason(pair: Contexts) -> str | None:
     """Return why a peer with the same credentials would refuse this node, or None. Tries a handshake in memory."""
-    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    incoming = ssl.MemoryBIO()
+    outgoing = ssl.MemoryBIO()
     server = pair[0].wrap_bio(incoming, outgoing, server_side=True)
     client = pair[1].wrap_bio(outgoing, incoming)
     try:

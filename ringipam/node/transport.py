@@ -211,7 +211,7 @@ async def _called(address: str) -> dict[int, list[tuple[str, int]]]:
         texts = sorted({str(endpoint[0]) for found_family, *_, endpoint in found if found_family == family})
         hosts = [text for text in texts if not ip_address(text).is_link_local]
         outer = [text for text in hosts if not ip_address(text).is_loopback]
-        called[family] = [(text, port) for text in (hosts if outer[1:] else outer)]
+        called[family] = [(text, port) for text in (hosts if len(outer) > 1 else outer)]
     return called
 
 

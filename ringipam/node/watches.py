@@ -24,7 +24,8 @@ class Watch:
         self._waiting = trio.CancelScope()
 
     def look(self, peer: Peer) -> None:
-        before, self._seen = self._seen, self._read(peer)
+        before = self._seen
+        self._seen = self._read(peer)
         if before is not self._seen and before != self._seen:
             self.wake()
 

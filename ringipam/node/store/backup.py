@@ -53,7 +53,8 @@ def back_up(directory: Path, file: Path) -> None:
 
 def _deleted_in_use(directory: Path) -> dict[str, str]:
     """Return where to read a deleted database and its log that a process still has open: path → original file name."""
-    whole, sign = _names_in(directory.resolve()), f"/{sign_of(directory)} (deleted)"
+    whole = _names_in(directory.resolve())
+    sign = f"/{sign_of(directory)} (deleted)"
     for process in iglob("/proc/[0-9]*"):
         targets = {file: _target(file) for file in iglob(f"{process}/fd/*")}
         # The directory may have been moved since. With the shipped unit it is a mount, shown as / once it is detached.

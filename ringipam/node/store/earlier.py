@@ -45,7 +45,9 @@ EARLIER = {
     **{name: TABLES[name] for name in ("published", "pledges", "rounds", "suspended")},
     "points": TABLES["positions"],
     "quarantine": TABLES["quarantine"],
-    "paxos": TABLES["paxos"]._replace(read=lambda key, *row: (key, PutAcceptor(Ballot(*row[:2]), None, None))),
+    "paxos": TABLES["paxos"]._replace(
+        read=lambda key, *row: (key, PutAcceptor(Ballot(*row[:2]), accepted_ballot=None, accepted=None))
+    ),
 }
 """The tables of release 0.1. Of the election, only the promise is read."""
 

@@ -37,7 +37,8 @@ def notes(stored: Stored) -> list[str]:
     """Return findings that are not damage: leases of addresses that other peers own."""
     if not keys.PEER.is_in(stored.meta):
         return []
-    owned, ranges = _owned(stored), Intervals(cidr.range for cidr in stored.cidrs)
+    owned = _owned(stored)
+    ranges = Intervals(cidr.range for cidr in stored.cidrs)
     orphans = [
         lease for lease in stored.leases.values() if (not ranges or lease.at in ranges) and lease.at not in owned
     ]
@@ -114,7 +115,8 @@ def _instead(stored: Stored, kept: Quarantine) -> Rows:
 
 def _suspended(stored: Stored) -> Iterator[Breach]:
     """Check that only addresses owned by this peer are suspended (safety.md S1)."""
-    owned, reached = _owned(stored), 0
+    owned = _owned(stored)
+    reached = 0
     for start, end in sorted(stored.suspended.items()):
         if start < reached:
             yield Breach(f"suspended ranges overlap at {address_text(start)}")

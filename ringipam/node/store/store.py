@@ -90,7 +90,8 @@ class Store:
         Raises StoreError, also if the database files were deleted or moved. No further commit is possible then until
         `reopen`.
         """
-        db, self._examined = self._connection(), None
+        db = self._connection()
+        self._examined = None
         try:
             db.execute("BEGIN IMMEDIATE")
             write(db, changes)
@@ -182,7 +183,7 @@ class Store:
         reader = Reader(db)
         stored = reader.state()
         if faults := reader.faults:
-            more = f", and {len(faults) - 1} more" if faults[1:] else ""
+            more = f", and {len(faults) - 1} more" if len(faults) > 1 else ""
             raise self._damaged(f"{faults[0]}{more}; `ringipam check` lists all")
         return stored
 
@@ -230,8 +231,8 @@ class Store:
             return error
         name: str = getattr(error, "sqlite_errorname", "")
         short = "_".join(name.split("_")[:2])
-        undecodable = not name and isinstance(error, (sqlite3.OperationalError, UnicodeDecodeError))
-        if short in DAMAGED or undecodable:
+        is_undecodable = not name and isinstance(error, (sqlite3.OperationalError, UnicodeDecodeError))
+        if short in DAMAGED or is_undecodable:
             return self._damaged(str(error))
         reason = REASONS.get(name) or REASONS.get(short) or getattr(error, "strerror", None) or str(error)
         detail = f" ({name})" if name else ""

@@ -132,7 +132,7 @@ class Reader:
             self.faults.append(Fault(name, None, f"{what}, according to its checksum"))
         elif count != expected[0]:
             self.faults.append(
-                Fault(name, None, f"it has {count_text(count, 'row')}, but `sums` says {expected[0]}", True)
+                Fault(name, None, f"it has {count_text(count, 'row')}, but `sums` says {expected[0]}", miscounted=True)
             )
         return entries
 
@@ -273,7 +273,7 @@ def _acceptor_row(key: int, acceptor: PutAcceptor) -> Row:
 def _read_acceptor(key: int, round_: int, proposer: str, *accepted: Any) -> tuple[int, PutAcceptor]:
     promised = Ballot(round_, proposer)
     if accepted == (None,) * 5:
-        return key, PutAcceptor(promised, None, None)
+        return key, PutAcceptor(promised, accepted_ballot=None, accepted=None)
     if None in accepted:
         raise ValueError("a part of the accepted proposal is missing")
     *ballot, cluster, members, ranges = accepted
