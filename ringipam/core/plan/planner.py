@@ -253,8 +253,8 @@ class Planner(Part):
         change.
         """
         is_doubtful = bool(self._unheard())
-        again = whole if is_doubtful and not verb.based_on else {}
-        self.shared.change(again | changed | self.groups.documents(verb.plan, plan), is_dated=is_doubtful)
+        rewritten = whole if is_doubtful and not verb.based_on else {}
+        self.shared.change(rewritten | changed | self.groups.documents(verb.plan, plan), is_dated=is_doubtful)
 
     def _unheard(self) -> list[str]:
         """The hosts that may know a change of the plan that this host does not know."""
