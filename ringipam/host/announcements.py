@@ -231,7 +231,8 @@ class Announcements:
 
     def _claimed(self, claim: Claimed) -> None:
         """Announce an address again, as another host says that it has it."""
-        where, mac = claim[:2], claim.mac.hex(":")
+        where = claim[:2]
+        mac = claim.mac.hex(":")
         searches = [sought for sought in self._searches if where in sought]
         for sought in searches:
             self._answered += not sought[where]

@@ -118,7 +118,8 @@ class Surroundings:
     async def search_on(self, name: str, parents: frozenset[tuple[Cidr, str]]) -> None:
         """Search in these networks too, on these interfaces. Returns when the core knows that, or raises an error."""
         if self._parents.get(name, frozenset()) != parents:
-            self._parents[name], self._parents_s[name] = parents, now_s()
+            self._parents_s[name] = now_s()
+            self._parents[name] = parents
         with trio.move_on_after(TELL_S):
             while not self.has_looked(self._parents_s.get(name, 0.0)):
                 await trio.sleep(TELL_S / 500)
@@ -186,7 +187,8 @@ class Surroundings:
 
     async def _search_near(self, near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> None:
         """Search on each interface in the network of an address. It is free only if nobody answers on any of them."""
-        silent, uncertain = set[int](), set[int]()
+        silent = set[int]()
+        uncertain = set[int]()
         must_repeat = False
 
         async def search_batch(network: Cidr, link: Link, addresses: list[int]) -> None:
@@ -307,7 +309,9 @@ class Surroundings:
         """Whether the switch has let a neighbour answer since an interface came up. Containers answer without it."""
         netlink = self._table.netlink
         macs = {*answered, *(mac.hex(":") for mac in neighbours(netlink, link.number).values())}
-        ports = [port for port, bridge in self._outward.items() if bridge == link.number and link.kind == "bridge"]
+        if link.kind != "bridge":
+            return bool(macs)
+        ports = [port for port, bridge in self._outward.items() if bridge == link.number]
         return any(mac.hex(":") in macs for port in ports for mac in behind(netlink, port)) if ports else bool(macs)
 
     def _claimed(self, device: int, address: int, mac: str) -> None:

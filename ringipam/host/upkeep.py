@@ -81,5 +81,6 @@ class PlanReader:
         answer = await answer_to(self._asker, ShowPlan())
         if answer is not self._answer:
             own = {kind: entries for kind, entries in answer.plan.items() if kind not in TABLES}
-            self._answer, self._plan = answer, convert(own, Plan).bare()
+            self._plan = convert(own, Plan).bare()
+            self._answer = answer
         return self._plan

@@ -174,7 +174,8 @@ def add_address(netlink: Netlink, link: str, interface: str) -> None:
 
     It can be used at once: IPv6 does not search the network for a duplicate first, as ringipam issues none.
     """
-    device, (address, length) = index_of(netlink, link), parse_interface(interface)
+    device = index_of(netlink, link)
+    address, length = parse_interface(interface)
     netlink.pyroute2("addr", "add", index=device, address=address_text(address), prefixlen=length, flags=UNCHECKED)
 
 

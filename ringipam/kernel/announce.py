@@ -87,7 +87,8 @@ class Announcer(WithSocket):
         Without `source`, an address of this host, this can make another host's check for duplicates fail.
         Returns whether the device has taken the packet.
         """
-        name, wanted = link_name(self, device), pack_address(address)
+        name = link_name(self, device)
+        wanted = pack_address(address)
         if family_of(address) == 4:
             return self._send(name, ETH_P_ARP, EVERYONE, _request(self._hardware(name)[1], source or IPV4, address))
         group = SOLICITED_NODE + wanted[-3:]

@@ -18,7 +18,8 @@ def receive_only(wanted: socket.socket, offset: int, addresses: Collection[int])
     instruction = partial(struct.pack, "=HBBI")
     accept = program = instruction(0x06, 0, 0, 0xFFFF)
     if len(addresses) <= FILTERED_MAX:
-        load, drop = instruction(0x20, 0, 0, offset), instruction(0x06, 0, 0, 0)
+        load = instruction(0x20, 0, 0, offset)
+        drop = instruction(0x06, 0, 0, 0)
         tests = (instruction(0x15, 0, 1, address & 0xFFFFFFFF) + accept for address in addresses)  # if they are equal
         program = load + b"".join(tests) + drop
     code = ctypes.create_string_buffer(program, len(program))

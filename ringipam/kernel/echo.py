@@ -20,7 +20,8 @@ ASK, ANSWER = b"ringipam? ", b"ringipam! "
 
 async def find_problem(source: int, target: int, port: int, timeout_s: float) -> str:
     """Return why `target` does not answer packets from `source`, or "" if it does. Without a port, it is pinged."""
-    family, token = family_of(source), os.urandom(TOKEN_BYTES)
+    family = family_of(source)
+    token = os.urandom(TOKEN_BYTES)
     if port:
         kind = socket.SOCK_DGRAM
         protocol = 0

@@ -52,7 +52,8 @@ NEIGHBOURS = ROUTED, "docker0", "podman+", "cni-podman+", "nerdctl+"
 ENGINE = re.compile(r" -[jg] (KUBE-|cali-|CILIUM|WEAVE|ANTREA|AZURE-NPM|OVN-|NFQUEUE)| -[io] weave ")
 """A rule of a policy engine. Weave drops by a rule of its own behind the call of its chain."""
 HARMLESS = re.compile(rf" -j (ACCEPT$|MARK |{PREFIX})")
-DOCKER_CALL, DOCKER_BRIDGE = re.compile(r" -j DOCKER(-FORWARD)?$"), re.compile(r"FORWARD -o (\S+) -j DOCKER")
+DOCKER_CALL = re.compile(r" -j DOCKER(-FORWARD)?$")
+DOCKER_BRIDGE = re.compile(r"FORWARD -o (\S+) -j DOCKER")
 SEPARATIONS = "DOCKER-ISOLATION-STAGE-1", "DOCKER-INTERNAL"
 """The chain that closes Docker's internal networks, in earlier and in later releases."""
 WAIT = "--wait=5"
@@ -132,7 +133,8 @@ def withdraw() -> bool:
         for table in HOOKS:
             listed = _Table(program, table)
             calls = [rule for rule in listed.rules if _target(rule).startswith(PREFIX)]
-            if chains := listed.our_chains() or [name + end for name in set(map(_target, calls)) for end in ENDS]:
+            chains = listed.our_chains() or [name + end for name in set(map(_target, calls)) for end in ENDS]
+            if chains:
                 emptied = _definitions({chain: [] for chain in chains})  # this also makes those that were only guessed
                 listed.change([*emptied, *(f"-D {call}" for call in calls), *(f"-X {chain}" for chain in chains)])
                 had_rules = True
@@ -141,7 +143,9 @@ def withdraw() -> bool:
 
 def withdraw_family(port: int, family: int) -> int:
     """Remove the rules of one daemon for a family. Returns the number of its transactions. Raises OSError."""
-    tables = (_Table(PROGRAMS[family], table) for table in HOOKS if shutil.which(PROGRAMS[family]))
+    if not shutil.which(PROGRAMS[family]):
+        return 0
+    tables = (_Table(PROGRAMS[family], table) for table in HOOKS)
     return sum(listed.keep({}, *_called(port), is_written=True) for listed in tables)
 
 
@@ -180,6 +184,7 @@ def _keeping_sources(name: str, wanted: Opening) -> Chains:
     ways = ["-m conntrack ! --ctstate DNAT"]
     ways += [f"-i {ROUTED} {leaving} {UNMARKED}" for leaving in _through("-o", wanted.devices)]
     entering = [f"-o {wanted.tunnel} {test}" for test in MASQUERADED] if wanted.tunnel else []
+    spared = [f"-s {managed} -j RETURN" for managed in wanted.ranges] if entering else []
     return {
         name: [
             *(f"{card} -j RETURN" for card in _through("-o", wanted.cards)),
@@ -187,7 +192,7 @@ def _keeping_sources(name: str, wanted: Opening) -> Chains:
             *(f"-s {part} -j RETURN" for part in wanted.unrouted),
             *(f"-s {managed} {way} -j {name}-TO" for way in ways for managed in wanted.ranges),
             *(f"-s {managed} -i {ROUTED} -o {ROUTED} {UNMARKED} -j {name}-OTHER" for managed in wanted.ranges),
-            *(f"-s {managed} -j RETURN" for managed in wanted.ranges if entering),
+            *spared,
             *(f"{way} -j MASQUERADE" for way in entering),
         ],
         f"{name}-TO": [
@@ -342,8 +347,8 @@ class _Table:
             places[f"{self._hook} -j {first}"] = engines
             # Docker 28 drops in its chain DOCKER. If that comes before an engine, we accept there, and so only packets
             # for Docker's bridges.
-            drops = any(_target(rule) == "DROP" for rule in self._of("DOCKER"))
-            if drops and any(map(DOCKER_CALL.search, others[:engines])):
+            docker_drops = any(_target(rule) == "DROP" for rule in self._of("DOCKER"))
+            if docker_drops and any(map(DOCKER_CALL.search, others[:engines])):
                 places[f"DOCKER -j {first}"] = 0
         if last in chains:
             places[f"{self._hook} -j {last}"] = len(others)

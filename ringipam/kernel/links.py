@@ -119,7 +119,8 @@ def index_of(opened: WithSocket | socket.socket, name: str) -> int:
 
     It asks through any open socket. `socket.if_nametoindex` opens one, and says "no interface" if that fails.
     """
-    if len(encoded := os.fsencode(name)) > NAME_BYTES_MAX:  # the kernel would cut it
+    encoded = os.fsencode(name)
+    if len(encoded) > NAME_BYTES_MAX:  # the kernel would cut it
         raise OSError(errno.ENODEV, os.strerror(errno.ENODEV))
     return int(NAMED_INDEX.unpack(fcntl.ioctl(opened, SIOCGIFINDEX, NAMED_INDEX.pack(encoded, 0)))[1])
 
@@ -184,7 +185,8 @@ def _read(entry: bytes) -> Link:
     kind = attributes(told.get(INFO, b""), 0).get(KIND, b"").rstrip(b"\0").decode()
     is_ethernet = hardware == ETHERNET and not flags & (LOOPBACK | NOARP)
     parent = 0 if PARENT_NAMESPACE in told else number_in(told, PARENT)
-    master, mtu = number_in(told, MASTER), number_in(told, MTU)
+    master = number_in(told, MASTER)
+    mtu = number_in(told, MTU)
     macs = frozenset(told[field].hex(":") for field in (MAC, PERMANENT_MAC) if field in told)
     peer_netns_id = number_in(told, PARENT_NAMESPACE) if PARENT_NAMESPACE in told else None
     return Link(index, kind, is_ethernet, flags & RUNNING != 0, master, mtu, parent, macs, peer_netns_id)

@@ -93,6 +93,7 @@ def connected_namespaces(netlink: Netlink) -> Iterator[Path]:
 
 def _call(function: str, *arguments: int | bytes) -> None:
     """Call a function of the C library. Python has `os.unshare` only since 3.12, and no `umount`."""
-    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
+    c_function = getattr(ctypes.CDLL(None, use_errno=True), function)
+    if c_function(*arguments) != 0:
         code = ctypes.get_errno()
         raise OSError(code, f"{function}: {os.strerror(code)}")

@@ -78,7 +78,8 @@ class Netlink(WithSocket):
 
         def call() -> Any:
             with IPRoute(fileno=os.dup(self._socket.fileno())) as library:
-                return getattr(library, method)(*arguments, **options)
+                bound_method = getattr(library, method)
+                return bound_method(*arguments, **options)
 
         try:
             return in_thread(call)  # it runs a loop of asyncio, and the caller's thread may have one already

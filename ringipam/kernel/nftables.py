@@ -57,7 +57,8 @@ HOOK = re.compile(r"\btype (\w+) hook (\w+)")
 RULE = re.compile(rf'(?:comment "({MARK}[^"]*)")? # handle (\d+)$', re.MULTILINE)
 INTERNAL = re.compile(r'iifname != "([^"]+)" .*drop comment "INTERNAL NETWORK INGRESS"')
 """The rule with which Docker closes the bridge of an internal network."""
-DROPS, TRANSLATES = re.compile(r"\b(drop|reject|vmap)\b"), re.compile(r"\b(masquerade|snat)\b")
+DROPS = re.compile(r"\b(drop|reject|vmap)\b")
+TRANSLATES = re.compile(r"\b(masquerade|snat)\b")
 
 Json = dict[str, object]
 ACCEPT: Json = {"accept": None}
@@ -108,7 +109,8 @@ class KnownTables:
         self._chains: object = None
 
     def __call__(self) -> list[Table]:
-        before, chains = generation(), None
+        before = generation()
+        chains = None
         with suppress(OSError), Netlink(NETLINK_NETFILTER) as netlink:
             entries = netlink.ask(GET_CHAIN, HEAD, DUMP)
             chains = [(entry[0], attributes(entry, len(HEAD)) | {COUNTERS: b"", REFERENCES: b""}) for entry in entries]
@@ -131,7 +133,7 @@ def admit(opening: Opening, tables: KnownTables | None = None) -> dict[Table, Cl
             internal = INTERNAL.findall(text) if table.name == DOCKER else []
             for chain in _chains(table, text):
                 first = [rule for part in parts for rule in _rules(table, chain.hook, part, internal)]
-                last = [rule for part in parts if chain.drops for rule in _past_the_policy(part)]
+                last = [rule for part in parts for rule in _past_the_policy(part)] if chain.drops else []
                 commands += _commands(chain, f"{MARK}{opening.port} ", first, last)
             _change(commands)
         except OSError as error:
@@ -154,7 +156,8 @@ def firewalld_advice(ranges: Sequence[Cidr]) -> str:
 
 def withdraw() -> bool:
     """Remove the rules and tables of all daemons. Returns whether there were any. Raises OSError."""
-    had_rules = bool(tables := own_tables())
+    tables = own_tables()
+    had_rules = bool(tables)
     for name in tables:
         output_of("nft", "delete", "table", "inet", name)
     for table in _tables():
@@ -219,8 +222,8 @@ def _hook(table: Table, chain: str, body: str) -> str:
     if is_like_iptables:  # iptables would read our rules without their addresses
         return ""
     # Before routing, other tables than Docker's drop forged packets.
-    filters = kind == "filter" and (hook == "forward" or (hook == "prerouting" and table.name == DOCKER))
-    return hook if filters or (kind, hook) == ("nat", "postrouting") else ""
+    is_filter = kind == "filter" and (hook == "forward" or (hook == "prerouting" and table.name == DOCKER))
+    return hook if is_filter or (kind, hook) == ("nat", "postrouting") else ""
 
 
 def _chains(table: Table, text: str) -> Iterator[_Chain]:
@@ -232,8 +235,10 @@ def _chains(table: Table, text: str) -> Iterator[_Chain]:
             harms = (TRANSLATES if hook == "postrouting" else DROPS).search(seen)
             place: Json = {"family": table.family, "table": table.name, "chain": name}
             # While firewalld reloads, it stops all packets on purpose by such a policy.
-            drops = hook == "forward" and "; policy drop;" in body and not table.name.startswith(FIREWALLD.name)
-            yield _Chain(place, hook if harms else "", RULE.findall(body), drops)
+            has_drop_policy = (
+                hook == "forward" and "; policy drop;" in body and not table.name.startswith(FIREWALLD.name)
+            )
+            yield _Chain(place, hook if harms else "", RULE.findall(body), has_drop_policy)
 
 
 def _commands(chain: _Chain, mine: str, first: list[list[Json]], last: list[list[Json]]) -> list[Json]:

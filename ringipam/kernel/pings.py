@@ -64,9 +64,11 @@ def with_checksum(message: bytes, header: bytes = b"") -> bytes:
 
 def ping_all(source: int, pings: Collection[Ping], longer_s: float = 0.0) -> dict[Ping, Reply]:
     """Return the replies that arrive within 1.5 s and `longer_s`. Raises OSError without the right to raw sockets."""
-    family, identifier = family_of(source), int.from_bytes(os.urandom(2))
+    family = family_of(source)
+    identifier = int.from_bytes(os.urandom(2))
     level, hops = HOPS[family]
-    waiting, found = dict(enumerate(pings)), {}
+    waiting = dict(enumerate(pings))
+    found = {}
     with socket.socket(family_number(source), socket.SOCK_RAW | socket.SOCK_NONBLOCK, PROTOCOLS[family]) as opened:
 
         def receive(wait_s: float) -> None:
@@ -97,7 +99,8 @@ def answering(source: int, targets: Collection[int]) -> set[int]:
 
     The answers are read from the wire, before the kernel finds that it has no use for them.
     """
-    family, identifier = family_of(source), int.from_bytes(os.urandom(2))
+    family = family_of(source)
+    identifier = int.from_bytes(os.urandom(2))
     end = HEADER_BYTES[family]  # both headers end with the two addresses
     size = 4 if family == 4 else 16
     found: set[int] = set()

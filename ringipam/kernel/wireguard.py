@@ -195,7 +195,8 @@ class _InKernel(Device):
         peers: dict[bytes, Peer] = {}
         for answer in self._ask(GET_DEVICE, [b""], DUMP):  # a peer can go on in the next answer
             told = attributes(answer, 4)
-            key, port = told.get(PUBLIC_KEY, key), number_in(told, PORT) or port
+            key = told.get(PUBLIC_KEY, key)
+            port = number_in(told, PORT) or port
             for _, entry in each_attribute(told.get(PEERS, b"")):
                 of_peer = attributes(entry, 0)
                 peer = peers.setdefault(of_peer[KEY], Peer())

@@ -179,7 +179,8 @@ class Engine:
                 addresses.update(*known.values())
                 if any(network.gateways and known.get(network.name) == set() for network in networks):
                     forgotten |= await self._real_addresses(_get(container, "Id", str))
-                if (mode := _get(_get(container, "HostConfig", dict), "NetworkMode", str)).startswith(JOINS):
+                mode = _get(_get(container, "HostConfig", dict), "NetworkMode", str)
+                if mode.startswith(JOINS):
                     joined = await self._real_addresses(mode.removeprefix(JOINS))
                     forgotten |= await self._real_addresses(_get(container, "Id", str)) - joined - addresses
         except RequestError as error:
@@ -221,7 +222,8 @@ class Engine:
         own = {_get(shown, "Name", str).removeprefix("/")}
         if "." in host_name:
             own.add(f"{host_name}.")
-        found, endpoints = {}, _endpoints(shown)
+        found = {}
+        endpoints = _endpoints(shown)
         for address, endpoint in endpoints.items():
             aliases = frozenset(map(str, _get(endpoint, "Aliases", list))) - {*own, container[:SHORT_ID_LENGTH]}
             is_internal = await self._is_internal(_get(endpoint, "NetworkID", str))

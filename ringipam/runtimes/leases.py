@@ -104,7 +104,8 @@ class RuntimeLeases:
 
 def _first_of(lease: Lease, addresses: Collection[int]) -> int | None:
     """Return one of these addresses that a lease holds. A block holds many."""
-    if (span := lease.span).size == 1:
+    span = lease.span
+    if span.size == 1:
         return lease.at if lease.at in addresses else None
     return next((address for address in addresses if address in span), None)
 

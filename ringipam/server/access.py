@@ -89,7 +89,8 @@ class _Guard:
         self._sessions = Sessions()
 
     async def respond(self, request: Request) -> Response:
-        access, is_own = self._access(), _is_own_page(request)
+        access = self._access()
+        is_own = _is_own_page(request)
         if page := _of_page(request, self._on_loopback, is_own):
             return Response(HTTPStatus.BAD_REQUEST, page, TEXT)
         self._sessions.keep(access.tokens + access.read_tokens)
@@ -122,7 +123,8 @@ class _Guard:
         matches = [hmac.compare_digest(token, known) for known in access.tokens + access.read_tokens]
         if True not in matches:
             return self._hooks.find_caller(token) if self._hooks.find_caller else None
-        number, first = matches.index(True) + 1, len(access.tokens)
+        number = matches.index(True) + 1
+        first = len(access.tokens)
         if number <= first:
             return Caller("admin", f"token-file:{number}")
         return Caller("read", f"read-token-file:{number - first}")
@@ -134,7 +136,8 @@ class _Guard:
 
     def _session(self, request: Request, access: Access) -> Response:
         """Show the session of a browser, begin one, or end it."""
-        caller = self._owner(token := _bearer(request), access)
+        token = _bearer(request)
+        caller = self._owner(token, access)
         if caller is not None and caller.scope is not None:
             raise ForbiddenError(f"a token of {caller.scope.name} cannot have a session, as that reads everything")
         headers = ["Cache-Control: no-store"]
@@ -146,8 +149,8 @@ class _Guard:
             headers.append(self._sessions.end(request))
         elif request.method != "GET":
             return Response(HTTPStatus.METHOD_NOT_ALLOWED, b"", TEXT, allow="DELETE, GET, POST")
-        signed_in = request.method == "POST" or self._signed_in(request, access) is not None
-        shown = {"needs_token": self._needs_token(access), "signed_in": signed_in}
+        is_signed_in = request.method == "POST" or self._signed_in(request, access) is not None
+        shown = {"needs_token": self._needs_token(access), "signed_in": is_signed_in}
         return Response(HTTPStatus.OK, json.encode(shown) + b"\n", headers=tuple(headers))
 
 

@@ -89,7 +89,8 @@ class Api:
             response, error = await self._respond(asker, route, path, request)
             self._metrics.count(route.verb, error.code if error else "ok", perf_counter() - arrived)
         except ForbiddenError as refused:
-            response, error = refuse_path(request.path, refused), refused
+            response = refuse_path(request.path, refused)
+            error = refused
         finally:  # also if the caller has gone, as its request may have taken effect
             if self._record is not None:
                 self._record(Call(caller, route, path, request, response, error))
@@ -113,7 +114,8 @@ class Api:
             return route.refuse(error), error
         except Exception as error:
             if isinstance(error, OSError) and error.errno in SHORTAGES:
-                return route.refuse(short := refusal(error)), short
+                short = refusal(error)
+                return route.refuse(short), short
             _log.exception("%s %s failed", request.method, route.path)
             broken = RingIpamError("internal error: see the daemon's log")
             return route.refuse(broken), broken

@@ -34,7 +34,8 @@ class Caller(Struct, frozen=True):
     scope: Scope | None = None
 
 
-TRUSTED, STRANGER = Caller("admin"), Caller("public")
+TRUSTED = Caller("admin")
+STRANGER = Caller("public")
 
 
 class Call(Struct, frozen=True):

@@ -101,7 +101,7 @@ def _operation(route: Route) -> Schema:
         "operationId": "-".join([route.method.lower(), *re.findall(r"\w+", route.path)]),
         "summary": route.summary,
         "x-permission": route.permission,
-        "parameters": [_parameter(name, "path", properties[name], True) for name in named],
+        "parameters": [_parameter(name, "path", properties[name], required=True) for name in named],
         "responses": {
             **{str(code): _answer(code, what) for code, what in route.answers.items()},
             **({} if route.permission == "public" else {"401": UNAUTHORIZED}),
@@ -118,7 +118,7 @@ def _operation(route: Route) -> Schema:
         body = {"type": "object", "properties": others, "required": required, "additionalProperties": False}
         operation["requestBody"] = {"required": bool(required), "content": _json(body)}
         if route.method == "PUT" and "timeout_s" in others:  # all fields can be in the query, but clients use this one
-            operation["parameters"].append(_parameter("timeout_s", "query", others["timeout_s"], False))
+            operation["parameters"].append(_parameter("timeout_s", "query", others["timeout_s"], required=False))
     return operation
 
 

@@ -109,7 +109,8 @@ def _response(request: Verb, answer: object) -> Response:
 
 
 def _route(operation: Operation, path: str, show: Callable[[Any], Awaitable[object]] | None = None) -> Route:
-    form, name = operation.form(path), operation.name
+    form = operation.form(path)
+    name = operation.name
 
     async def respond(asker: Asker, arguments: Arguments) -> Response:
         request = operation.parse(asdict(_read(form, arguments)))

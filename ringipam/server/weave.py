@@ -55,7 +55,8 @@ async def _allocate(asker: Asker, arguments: Arguments) -> Response:
 
     Allocates one if there is none.
     """
-    holder, timeout_ms = check_new_holder(arguments.path["id"]), TIMEOUT_MS
+    holder = check_new_holder(arguments.path["id"])
+    timeout_ms = TIMEOUT_MS
     subnet = _subnet_of(arguments) or await _default_of(asker, holder)
     # `reconcile` would release a `container` lease of the host itself.
     class_ = STATIC if holder == EXPOSED else CONTAINER

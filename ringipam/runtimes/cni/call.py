@@ -103,8 +103,8 @@ def check_names(call: Call) -> None:
             f" letter or digit, not {brief(call.container)}",
         )
     interface = call.interface
-    fits = 1 <= len(interface.encode()) <= INTERFACE_LENGTH_MAX and interface not in (".", "..")
-    if not fits or not interface.isprintable() or not NOT_IN_INTERFACES.isdisjoint(interface):
+    is_possible_name = 1 <= len(interface.encode()) <= INTERFACE_LENGTH_MAX and interface not in (".", "..")
+    if not is_possible_name or not interface.isprintable() or not NOT_IN_INTERFACES.isdisjoint(interface):
         raise CniError(
             BAD_ENVIRONMENT,
             f"CNI_IFNAME has 1 to {INTERFACE_LENGTH_MAX} bytes, none of them '/', ':' or a space, and is not '.' or"

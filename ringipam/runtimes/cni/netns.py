@@ -52,7 +52,8 @@ class Kernel:
         path = os.path.normpath(path)
         if not path.startswith("/") or path.startswith((f"{self.proc}/self/", f"{self.proc}/thread-self/")):
             return ""
-        found, own = self.at(path) or "", self.own()
+        found = self.at(path) or ""
+        own = self.own()
         if not own or found.partition(":")[0] != own.partition(":")[0]:
             return ""
         directory, name = os.path.split(path)  # links are resolved first: below `root` they would lead back here

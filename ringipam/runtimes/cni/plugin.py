@@ -290,7 +290,8 @@ class Plugin:
         That happens if its tombstone was in a directory that this daemon did not read, or if the runtime gave up on the
         program, which continued.
         """
-        told, known = _plain(call.netns), _plain(lease.labels.get(NETNS, ""))
+        told = _plain(call.netns)
+        known = _plain(lease.labels.get(NETNS, ""))
         return lease.labels.get(BOOT) == self._leases.boot != "" and bool(told and known) and told != known
 
     # ── CHECK, STATUS, GC ────────────────────────────────────────────────────────────────────────

@@ -99,11 +99,12 @@ class Reaper:
     def _can_judge(self, lease: Lease) -> bool:
         """Return whether the lease's namespace is known and of this boot, and the daemon sees the same processes."""
         labels = lease.labels
-        known = labels.get(NETNS_ID) not in (None, "", self._leases.host_netns) and bool(labels.get(NETNS))
-        return labels[BOOT] == self._leases.boot and known and labels.get(SEEN_FROM) == self._leases.processes != ""
+        has_netns = labels.get(NETNS_ID) not in (None, "", self._leases.host_netns) and bool(labels.get(NETNS))
+        return labels[BOOT] == self._leases.boot and has_netns and labels.get(SEEN_FROM) == self._leases.processes != ""
 
     async def _is_still_there(self, lease: Lease) -> bool:
-        path, namespace = lease.labels.get(NETNS, ""), lease.labels.get(NETNS_ID, "")
+        path = lease.labels.get(NETNS, "")
+        namespace = lease.labels.get(NETNS_ID, "")
         is_known = namespace not in ("", self._leases.host_netns)
         return is_known and await trio.to_thread.run_sync(self._leases.machine.at, path) == namespace
 

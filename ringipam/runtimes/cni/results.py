@@ -74,7 +74,8 @@ def read_routes(ipam: Section) -> list[dict[str, object]]:
 
 
 def _route(route: Section) -> dict[str, object]:
-    destination, gateway = route.text("dst"), route.text("gw")
+    destination = route.text("dst")
+    gateway = route.text("gw")
     with about(route.path):
         address, length = parse_interface(destination)
         shown = _present(dst=f"{address_text(address)}/{length}", gw=gateway and address_text(parse_address(gateway)))

@@ -89,7 +89,7 @@ class RouteTable:
             with trio.move_on_after(UNDO_S, shield=True):
                 await self._leases.release(leased.lease)
             raise
-        return results.result(network, [(leased.lease, source)], (), {})
+        return results.result(network, [(leased.lease, source)], routes=(), dns={})
 
     async def _ipam(self, subnet: Cidr) -> Ipam:
         """A pool with just these addresses says how long to wait for other hosts, and what else to exclude."""
@@ -133,7 +133,8 @@ def _link(args: Mapping[str, str]) -> int:
 
 def _span(args: Mapping[str, str], subnet: Cidr, named: int | None) -> Range:
     """Return the addresses that may be issued. Exclusions count from the ends of the subnet, unless one is named."""
-    first, last = _number(args, "EXCLUDE_FIRST"), _number(args, "EXCLUDE_LAST")
+    first = _number(args, "EXCLUDE_FIRST")
+    last = _number(args, "EXCLUDE_LAST")
     if named is not None:
         if named not in subnet.issuable:
             raise CniError(BAD_ENVIRONMENT, f"CIDR of CNI_ARGS is the broadcast address of {subnet}")

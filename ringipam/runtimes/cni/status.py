@@ -54,8 +54,8 @@ def _cluster_ranges(sources: RangeSet, status: Any) -> list[Any]:
     within: dict[Cidr, Any] = {}
     for source in sources:
         found = {cidr: shown for cidr, shown in ranges.items() if cidr.range.intersect(source.span)}
-        larger = source.subnet in subnets_in(status)  # only the default subnet may be larger than a range
-        if not found or not (larger or any(cidr.range.covers(source.subnet.range) for cidr in found)):
+        is_default = source.subnet in subnets_in(status)  # only the default subnet may be larger than a range
+        if not found or not (is_default or any(cidr.range.covers(source.subnet.range) for cidr in found)):
             raise OutOfRangeError(f"the subnet {source.subnet} does not lie inside {' or '.join(map(str, ranges))}")
         within |= found
     return list(within.values())

@@ -66,8 +66,8 @@ class Tombstones:
             if changed_ns != self._settled_ns:
                 self._settled_ns, self._problem = None, None
                 await self._replay()
-                at_rest = self._changed_ns() == changed_ns and time.time_ns() - changed_ns > TICK_NS
-                if at_rest and self._problem is None:
+                is_at_rest = self._changed_ns() == changed_ns and time.time_ns() - changed_ns > TICK_NS
+                if is_at_rest and self._problem is None:
                     self._settled_ns = changed_ns
             if self._problem is not None:
                 raise self._problem
@@ -124,17 +124,17 @@ class Tombstones:
         except OSError as error:
             why = error.strerror or str(error)
             code = "disk"
-            later = error.errno in SHORTAGES
+            is_temporary = error.errno in SHORTAGES
         except RingIpamError as error:
             why = error.message
             code = error.code
-            later = isinstance(error, CniError) and error.later
+            is_temporary = isinstance(error, CniError) and error.later
         except Exception:
             _log.exception("the release stored in %s failed", path)
             why = "a bug in ringipam"
             code = ""
-            later = False
-        if later:
+            is_temporary = False
+        if is_temporary:
             self._problem = CniError(TRY_LATER, f"the release stored in {path} has to wait: {why}", code=code)
         else:
             await trio.to_thread.run_sync(self._put_away, name, why)

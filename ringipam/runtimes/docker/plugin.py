@@ -100,9 +100,9 @@ class Plugin:
                 pool = await self._driver.request_pool(sent)
                 return {"PoolID": str(pool), "Pool": str(pool.subnet), "Data": {}}
             case AddressRequest(pool_id, address, options):
-                gateway = TO_GATEWAY in (options or {}).items()
+                is_gateway = TO_GATEWAY in (options or {}).items()
                 name = (options or {}).get(CONTAINER_NAME, "")
-                interface = await self._driver.request_address(pool_id, address, gateway=gateway, name=name)
+                interface = await self._driver.request_address(pool_id, address, gateway=is_gateway, name=name)
                 return {"Address": interface, "Data": {}}
             case ReleaseAddressRequest(pool_id, address):
                 await self._driver.release_address(pool_id, address)

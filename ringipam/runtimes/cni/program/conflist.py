@@ -58,7 +58,8 @@ def is_ours(content: bytes) -> bool:
     """Return whether this is a network that ringipam wrote, with any options, and that nobody has changed since."""
     try:
         found = json.loads(content)
-        ipam, chosen = found["plugins"][0]["ipam"], found.get(CHOSEN, {})
+        ipam = found["plugins"][0]["ipam"]
+        chosen = found.get(CHOSEN, {})
         subnets = [ranges[0]["subnet"] for ranges in ipam.get("ranges", [[ipam]] if "subnet" in ipam else [])]
         network = Network(found["name"], subnets, mtu=chosen.get("mtu", MTU), masquerades=chosen.get("ipMasq", True))
         return found in _ever_written(replace(network, by_namespace="byNamespace" in ipam))

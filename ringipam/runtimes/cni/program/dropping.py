@@ -106,11 +106,11 @@ def _in_nftables(text: str, subnets: Sequence[Cidr], *, overridden: bool) -> boo
     """Return whether a table drops the packets. The chains of iptables do not count."""
     overridden &= not nftables.HAS_OWNER.search(text)
     chains = (body for name, body in nftables.CHAIN.findall(text) if " hook forward " in body and name != "FORWARD")
-    drops = any(LAST_RULE.search(body) or ("policy drop;" in body and not overridden) for body in chains)
+    is_dropping = any(LAST_RULE.search(body) or ("policy drop;" in body and not overridden) for body in chains)
     accepting = " ".join(line for line in text.splitlines() if " accept" in line and nftables.MARK not in line)
     names_us = any(f'"{name.replace("+", "*")}"' in accepting for name in INSTALLED)
     prefixes = re.findall(r"[\da-f.:]+/\d+", accepting)
-    return drops and not (names_us or any(_overlaps(prefix, subnets) for prefix in prefixes))
+    return is_dropping and not (names_us or any(_overlaps(prefix, subnets) for prefix in prefixes))
 
 
 def _overlaps(text: str, subnets: Sequence[Cidr]) -> bool:

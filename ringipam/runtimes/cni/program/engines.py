@@ -149,7 +149,8 @@ def _merged(tables: Iterable[Table]) -> Table:
 
 def _table(table: Table, *keys: str) -> Table:
     for key in keys:
-        table = found if isinstance(found := table.get(key), dict) else {}
+        found = table.get(key)
+        table = found if isinstance(found, dict) else {}
     return table
 
 

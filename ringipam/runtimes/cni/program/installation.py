@@ -217,13 +217,13 @@ def _planned(path: Path, content: bytes, mode: int) -> File:
     try:
         with path.open("rb") as there:
             missing_bits = mode & 0o111 & ~os.fstat(there.fileno()).st_mode
-            executable = missing_bits == 0
-            same = executable and not path.is_symlink() and there.read() == content
+            is_executable = missing_bits == 0
+            is_same = is_executable and not path.is_symlink() and there.read() == content
     except (FileNotFoundError, NotADirectoryError):  # the latter if a file is where the directory should be
-        same = False
+        is_same = False
     except OSError as error:
         raise RequestError(f"cannot read {path}: {error.strerror}") from None
-    return File(path, content, mode, "same" if same else "written")
+    return File(path, content, mode, "same" if is_same else "written")
 
 
 def _is_replaceable(file: File, is_installed: Callable[[bytes], bool]) -> bool:
