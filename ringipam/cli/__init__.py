@@ -70,10 +70,10 @@ def main(argv: Sequence[str] | None = None) -> int:
             raise
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python must not write the rest at exit
         # A reader such as `head` needs no more output. But a command with `--yes` may print before it acts.
-        acts = hasattr(options, "yes") and not getattr(options, "dry_run", False)
-        if error.errno == errno.EPIPE and not acts:
+        may_act = hasattr(options, "yes") and not getattr(options, "dry_run", False)
+        if error.errno == errno.EPIPE and not may_act:
             return OK
-        doubt = "; the command may not have finished" if acts else ""
+        doubt = "; the command may not have finished" if may_act else ""
         return _fail(StoreError(f"cannot write {error.filename or 'the output'}: {error.strerror}{doubt}"), REFUSED)
     except KeyboardInterrupt:
         return 130
@@ -89,7 +89,7 @@ def _if_needed(options: argparse.Namespace, error: RingIpamError) -> int:
     is_done = error.details.get("already_done")
     if is_done:
         warn(f"already done: {error.message.partition(': see ')[0]}")
-        print_change(options, {}, False)
+        print_change(options, {}, changed=False)
         return OK
     if is_done is False:
         error = NotReadyError(f"{error.message}. But this host is still catching up with the others: try again")

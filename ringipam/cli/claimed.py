@@ -26,7 +26,7 @@ def warn_of_claims(daemon: Client, peers: Collection[str]) -> list[Lease]:
     kept = {lease.lease for holder in holders for lease in _listed(daemon, id=holder) or ()}
     if ending := [lease for lease in claimed if lease.lease not in kept]:
         named = ", ".join(map(with_address, ending[:NAMED_MAX]))
-        more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if ending[NAMED_MAX:] else ""
+        more = f" and {len(ending) - NAMED_MAX} more (`ringipam list --cluster`)" if len(ending) > NAMED_MAX else ""
         print(
             f"these claims end, unless their host gets them back as a new peer: {named}{more}. If a holder goes on"
             " using its address, exclude the address in the address plan before the removal. Claim it again afterwards"

@@ -53,7 +53,7 @@ def _backup(options: Namespace) -> None:
 
     progress.waits_for(f"the database to be copied to {options.file}")
     back_up(options.data_dir, options.file)
-    print_change(options, {"file": str(options.file)}, True)
+    print_change(options, {"file": str(options.file)}, changed=True)
 
 
 def _check(options: Namespace) -> int:
@@ -87,7 +87,7 @@ def _repair(options: Namespace) -> int:
 
     progress.waits_for(f"the check and repair of {options.data_dir}")
     is_sound = repair(options.data_dir, datetime.now(UTC), ask, lambda text: print(text, file=screen))
-    print_change(options, {"sound": is_sound, "repairs": repairs}, bool(repairs))
+    print_change(options, {"sound": is_sound, "repairs": repairs}, changed=bool(repairs))
     return 0 if is_sound else 1
 
 

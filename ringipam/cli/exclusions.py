@@ -34,7 +34,7 @@ def warnings_of_holders(changes: list[ChangeDict], daemon: Client) -> Iterator[s
         return
     if found := sorted(issued_within(kept, listed.leases), key=lambda lease: lease.at):
         named = ", ".join(f"{with_address(lease)} on {lease.host}" for lease in found[:NAMED_MAX])
-        more = f" and {len(found) - NAMED_MAX} more (`ringipam list --cluster`)" if found[NAMED_MAX:] else ""
+        more = f" and {len(found) - NAMED_MAX} more (`ringipam list --cluster`)" if len(found) > NAMED_MAX else ""
         yield (
             f"these holders keep addresses that this plan excludes: {named}{more}. If another device uses one, stop"
             " the holder, then release its lease" + (SPARES_GO if any(lease.state for lease in found) else "")

@@ -70,7 +70,7 @@ def who_has(options: Namespace, address: str) -> str:
         found = daemon.why(address)
         leases = with_helpers(map(Lease.from_json, found["leases"]))
         own = [lease for lease in leases if str(lease.address) == address]
-        if own[1:]:
+        if len(own) > 1:
             return "it has several holders: see `ringipam conflicts`"
         if own:
             pool = daemon.plan()["plan"].get("pool", {}).get(found["pool"], {})

@@ -79,7 +79,8 @@ def _install(options: Namespace) -> None:
     from ringipam.runtimes.cni.program.obstacles import obstacles
 
     socket = socket_path(options.socket) if options.socket is not None else default_socket()
-    bin_dir, conf_dir = options.bin_dir.absolute(), options.conf_dir.absolute()
+    bin_dir = options.bin_dir.absolute()
+    conf_dir = options.conf_dir.absolute()
     planned = plan(
         bin_dir,
         None if options.no_conflist else conf_dir,
@@ -111,8 +112,8 @@ def _install(options: Namespace) -> None:
     print_change(
         options,
         {"dry_run": options.dry_run, **shown, **copied, **settings, "warnings": found},
-        not options.dry_run and any(file.done != "same" for file in touched),
         *lines,
+        changed=not options.dry_run and any(file.done != "same" for file in touched),
     )
     if not options.json:
         for text in found:
@@ -126,7 +127,7 @@ def _uninstall(options: Namespace) -> None:
     lines = [*(f"removed {path}" for path in removed), *(f"kept: {path}" for path in kept)]
     found = {"removed": list(map(str, removed)), "kept": list(map(str, kept))}
     lines = lines or ["nothing to remove: the CNI plugin is not in these directories"]
-    print_change(options, found, bool(removed), *lines)
+    print_change(options, found, *lines, changed=bool(removed))
 
 
 def _unit(options: Namespace) -> None:

@@ -196,19 +196,20 @@ def _allocate(options: Namespace) -> None:
     pool = options.pool[-1] if options.pool else ""
     if len(set(options.pool)) > 1:
         warn("only the last --pool counts: for an address of each pool, repeat the command")
-    if options.subnet[1:] and (pool or options.block is not None):
+    if len(options.subnet) > 1 and (pool or options.block is not None):
         options.wrong_usage("--pool and --block cannot be combined with several --subnet")
-    labels, daemon = _labels(options), client(options)
+    labels = _labels(options)
+    daemon = client(options)
     has_changed = watching_leases(options, daemon, holder)
-    if options.subnet[1:]:
+    if len(options.subnet) > 1:
         leases = with_helpers(daemon.allocate_all(holder, options.subnet, options.timeout, labels))
-        print_change(options, _as_json(leases), has_changed(), *(lease.interface for lease in leases))
+        print_change(options, _as_json(leases), *(lease.interface for lease in leases), changed=has_changed())
     else:
         subnet = next(iter(options.subnet), None)
         leases = with_helpers(
             [daemon.allocate(holder, subnet, options.timeout, labels, pool=pool, block=options.block)]
         )
-        print_change(options, leases[0].as_json(), has_changed(), leases[0].interface)
+        print_change(options, leases[0].as_json(), leases[0].interface, changed=has_changed())
     _tell_unlabelled(options, leases)
 
 
@@ -223,10 +224,11 @@ def _tell_unlabelled(options: Namespace, leases: Iterable[Lease]) -> None:
 
 
 def _claim(options: Namespace) -> None:
-    daemon, holder = client(options), _holder(options)
+    daemon = client(options)
+    holder = _holder(options)
     has_changed = watching_leases(options, daemon, holder)
     [lease] = with_helpers([daemon.claim(holder, options.interface, options.timeout, _labels(options))])
-    print_change(options, lease.as_json(), has_changed(), lease.interface)
+    print_change(options, lease.as_json(), lease.interface, changed=has_changed())
     _tell_unlabelled(options, [lease])
     if answer := lease.foreign:
         warn(f"{lease.address} is in use already: {answer}")
@@ -287,7 +289,7 @@ def _release(options: Namespace) -> None:
         released = with_helpers(client(options).release(holder, options.address, options.lease))
     except NotFoundError as error:
         raise _not_released(options, holder, error) from None
-    print_change(options, _as_json(released), True)
+    print_change(options, _as_json(released), changed=True)
     if options.address is None and options.lease is None and released[0].class_ not in LASTING:
         _warn_of_devices(options, released[0])
 
@@ -305,7 +307,9 @@ def _not_released(options: Namespace, holder: str, refusal: NotFoundError) -> No
                 text = f"the lease {lease.lease} is {lease.interface} of {lease.id}: check the id and address"
                 return NotFoundError(text)
     hint = address_as_id(options, holder) or _elsewhere(options, holder, is_meant) or short_id(options, holder)
-    if hint := hint or (name_as_id(options, holder) if options.address is None else ""):
+    if not hint and options.address is None:
+        hint = name_as_id(options, holder)
+    if hint:
         return NotFoundError(hint)
     holds = who_has(options, options.address) if options.address and not options.if_needed else ""
     message = ": ".join(part for part in (refusal.message, holds) if part)
@@ -332,7 +336,7 @@ def _reconcile(options: Namespace) -> None:
     found = with_helpers(client(options).reconcile(live, older_than_s, dict(options.label), options.dry_run))
     released = "would release" if options.dry_run else "released"
     lines = (f"{released} {lease.interface} of {lease.id}" for lease in found)
-    print_change(options, _as_json(found), bool(found) and not options.dry_run, *lines)
+    print_change(options, _as_json(found), *lines, changed=bool(found) and not options.dry_run)
 
 
 def _read_ids(name: str) -> list[str]:
@@ -444,7 +448,7 @@ def _warn_of_gaps(found: LeaseList) -> None:
 
 
 def _names_of(options: Namespace, leases: Sequence[Lease]) -> dict[str, list[str]]:
-    names = names_in_dns(options, None if leases[1:] else str(leases[0].address), own=not options.cluster)
+    names = names_in_dns(options, None if len(leases) > 1 else str(leases[0].address), own=not options.cluster)
     for at, name in leased_names(options, own=not options.cluster).items():
         names[at] = list(dict.fromkeys((name, *names.get(at, ()))))
     return {at: names[at] for at in (str(lease.address) for lease in leases) if at in names} if names else {}

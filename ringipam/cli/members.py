@@ -90,7 +90,7 @@ def _connect(options: Namespace) -> None:
     daemon = client(options)
     has_changed = watching(options, lambda: daemon.peers().get("dialled"))
     daemon.connect(options.peer)
-    print_change(options, {}, has_changed())
+    print_change(options, {}, changed=has_changed())
 
 
 def _forget(options: Namespace) -> None:
@@ -101,14 +101,14 @@ def _forget(options: Namespace) -> None:
     daemon = client(options)
     has_changed = watching(options, known)
     daemon.forget(options.peer)
-    print_change(options, {}, has_changed())
+    print_change(options, {}, changed=has_changed())
 
 
 def _prime(options: Namespace) -> None:
     daemon = client(options)
     has_changed = watching(options, lambda: daemon.status()["cluster"])
     daemon.prime(options.timeout)
-    print_change(options, {}, has_changed())
+    print_change(options, {}, changed=has_changed())
 
 
 def _timeout(options: Namespace, daemon: Client, targets: Sequence[str] = ()) -> float:
@@ -127,7 +127,7 @@ def _leave(options: Namespace) -> None:
     confirm(options, f"leave the ring for good{dropped}")
     heirs = daemon.leave(options.drop_leases, timeout)
     if options.json:
-        print_change(options, heirs, True)
+        print_change(options, heirs, changed=True)
         return
     if heirs["heirs"]:
         print_table(("HEIR", "ADDRESSES"), [(heir, size_text(size)) for heir, size in heirs["heirs"].items()])
@@ -166,16 +166,16 @@ def _remove(options: Namespace) -> None:
     claimed = warn_of_claims(daemon, plan["would_remove"])
     if options.dry_run:
         warn_if_cut_off(daemon)
-        print_change(options, plan, False, _planned(plan))
+        print_change(options, plan, _planned(plan), changed=False)
         return
     timeout = (options.timeout or TIMEOUT_S) if options.force else _timeout(options, daemon, plan["would_remove"])
     if sys.stdin.isatty() and not options.yes:
         warn_if_cut_off(daemon)
-    are = "Are" if options.peers[1:] else "Is"
+    are = "Are" if len(options.peers) > 1 else "Is"
     known = "; ".join(map(_known_of, plan["hosts"]))
     names = " and ".join(options.peers)
     question = f"{known}. {are} {names} switched off for good? The containers there lose their addresses."
-    if options.peers[1:]:
+    if len(options.peers) > 1:
         question += f" Also {LOST_TOGETHER}."
     if options.force:
         question += (
@@ -188,10 +188,10 @@ def _remove(options: Namespace) -> None:
     done = daemon.remove_peers(*options.peers, off=off, force=options.force, timeout=timeout)
     advise_claims(daemon, claimed)
     if options.json:
-        print_change(options, done, bool(done["taken"] or members & {*done["removed"]}))
+        print_change(options, done, changed=bool(done["taken"] or members & {*done["removed"]}))
         return
     print(f"removed {', '.join(done['removed'])}: {count_text(done['taken'], 'address', number=size_text)} taken over")
-    if done["removed"][1:]:
+    if len(done["removed"]) > 1:
         print(LOST_TOGETHER, file=sys.stderr)
     if done["without"]:
         print(f"no answer from {', '.join(done['without'])}: check `ringipam conflicts` when they are back")
@@ -214,7 +214,7 @@ def _planned(plan: RemovalDict) -> str:
         f" {size_text(plan['in_use'])} of them in use",
         f"must answer: {', '.join(plan['must_answer']) or 'nobody else'}",
     ]
-    if plan["would_remove"][1:]:
+    if len(plan["would_remove"]) > 1:
         lines.append(LOST_TOGETHER)
     if plan["unreachable"]:
         lines.append(f"cannot be reached now: {', '.join(plan['unreachable'])}")
@@ -229,7 +229,7 @@ def _rejoin(options: Namespace) -> None:
     if not options.json:
         _show_rejoin_plan(plan)
     if options.dry_run:
-        print_change(options, plan, False)
+        print_change(options, plan, changed=False)
         return
     confirm(options, f"give up {plan['from']} for good")
     done = daemon.rejoin(drop_leases=options.drop_leases)
@@ -237,7 +237,7 @@ def _rejoin(options: Namespace) -> None:
     if done["next"]:
         lines.append(f"check that {done['once']}")
         lines.append(f"then free the old ranges, on this host: {done['next']}")
-    print_change(options, done, True, *lines)
+    print_change(options, done, *lines, changed=True)
 
 
 def _show_rejoin_plan(plan: RejoinDict) -> None:
@@ -256,17 +256,17 @@ def _add_range(options: Namespace) -> None:
     ranges = [parse_cidr(shown["range"]) for shown in known]
     pools = {parse_cidr(pool["cidr"]) for pool in daemon.plan()["plan"].get("pool", {}).values()}
     new = parse_range(options.range)
-    clashes = any(cidr.range.intersect(new.range) for cidr in ranges)
-    note = "" if clashes else _new_default(new, open_ranges(known), pools)
+    has_overlap = any(cidr.range.intersect(new.range) for cidr in ranges)
+    note = "" if has_overlap else _new_default(new, open_ranges(known), pools)
     if note:
         warn(f"note: {note}")
     question = f"let all hosts issue addresses of {options.range} from now on, which cannot be undone"
     require_yes(options, question)
-    timeout = (options.timeout or TIMEOUT_S) if clashes else _timeout(options, daemon)  # the daemon names a clash
+    timeout = (options.timeout or TIMEOUT_S) if has_overlap else _timeout(options, daemon)  # the daemon names a clash
     confirm(options, question)
     done = daemon.add_range(options.range, timeout)
     shown = {**done, "becomes_default": bool(note), "notes": [note] if note else []}
-    print_change(options, shown, True, f"this cluster manages {', '.join(done['ranges'])}")
+    print_change(options, shown, f"this cluster manages {', '.join(done['ranges'])}", changed=True)
 
 
 def _new_default(new: Cidr, ranges: list[Cidr], pools: set[Cidr]) -> str:

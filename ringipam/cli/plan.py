@@ -70,7 +70,8 @@ def _apply(options: Namespace) -> None:
     from ringipam.cli.exclusions import warnings_of_holders  # here, so that other commands start sooner
     from ringipam.cli.surprises import surprises
 
-    (text, plan), daemon = _read_plan(options.file), client(options)
+    text, plan = _read_plan(options.file)
+    daemon = client(options)
     if not options.dry_run:
         daemon.prime()  # without a ring there is nobody to share a plan with
     current = daemon.plan()
@@ -102,7 +103,7 @@ def _apply(options: Namespace) -> None:
     _print_warnings(of_holders)
     if options.json:
         shown = {**planned, "warnings": [*warnings, *losses, *of_holders]}
-        print_change(options, shown, bool(planned["changes"]) and not options.dry_run)
+        print_change(options, shown, changed=bool(planned["changes"]) and not options.dry_run)
     elif not planned["changes"]:
         print("no changes")
 
@@ -113,7 +114,8 @@ def _placing_errors(text: str, file: str) -> Iterator[None]:
     try:
         yield
     except RequestError as error:
-        if not isinstance(keys := error.details.get("keys"), list) or not keys:
+        keys = error.details.get("keys")
+        if not isinstance(keys, list) or not keys:
             raise
         name = "standard input" if file == "-" else file
         raise RequestError(f"{place_in_toml(text, name, keys)}: {error.message}", **error.details) from None
@@ -153,12 +155,12 @@ def _used_pools(changes: list[ChangeDict], leases: Callable[[], list[Lease]]) ->
         if kind != "pool" or before is None:
             continue
         had_dhcp = "dhcp" in before.get("announce", ())
-        goes_on = after is not None and (not had_dhcp or "dhcp" in after.get("announce", ()))
+        is_continued = after is not None and (not had_dhcp or "dhcp" in after.get("announce", ()))
         old = parse_cidr(before["cidr"]).range
-        new = parse_cidr(after["cidr"]).range if after and goes_on else Range(0, 0)
+        new = parse_cidr(after["cidr"]).range if after and is_continued else Range(0, 0)
         if not new.covers(old) and (count := sum(lease.at in old and lease.at not in new for lease in leases())):
-            ends = had_dhcp and not any(span.covers(old) for span in served)
-            loss = "DHCP ends for them" if ends else "they stay, but requests that name the pool do not get them"
+            loses_dhcp = had_dhcp and not any(span.covers(old) for span in served)
+            loss = "DHCP ends for them" if loses_dhcp else "they stay, but requests that name the pool do not get them"
             yield f"the pool {name} loses {count_text(count, 'lease')}: {loss}"
 
 

@@ -32,7 +32,7 @@ class Silent(NamedTuple):
 
 class Members(NamedTuple):
     silent: list[Silent]
-    """For however short a time: a host that is cut off does not miss all others at the same moment."""
+    """All silent members, even those that fell silent just now. A host that is cut off loses them one by one."""
     total: int
     """All members, with this host."""
 
@@ -42,10 +42,11 @@ class Members(NamedTuple):
     @property
     def doubt(self) -> str:
         """Why this host may be cut off, or "". A peer whose host is back proves nothing about the network."""
-        gone = sum(not member.is_back for member in self.silent)
-        is_half = gone > 0 and 2 * gone >= self.total - (len(self.silent) - gone)
+        missing = sum(not member.is_back for member in self.silent)
+        replaced = len(self.silent) - missing
+        is_half_missing = missing > 0 and 2 * missing >= self.total - replaced
         silent = count_text(len(self.silent), f"of {self.total} members is", f"of {self.total} members are")
-        return f"{silent} silent, so {CUT_OFF}" if is_half else ""
+        return f"{silent} silent, so {CUT_OFF}" if is_half_missing else ""
 
 
 def _members(daemon: Client) -> Members:
@@ -84,7 +85,7 @@ def refuse_if_silent(daemon: Client, targets: Collection[str] = ()) -> None:
         step = "name all silent hosts in one `remove-peer`"
     raise RequestTimeoutError(
         f"every member must agree, and {names} cannot be reached (for {since}){cautions}."
-        f" If {'they are' if needed[1:] else 'it is'} off for good, {step}. To wait instead, give --timeout"
+        f" If {'they are' if len(needed) > 1 else 'it is'} off for good, {step}. To wait instead, give --timeout"
     )
 
 

@@ -103,7 +103,7 @@ def _resolve(options: Namespace) -> None:
     text = f"no longer in doubt: {addresses}"
     if waits_for := " and ".join(done.get("waits_for", ())):
         text = f"{addresses} stays in doubt until this host hears from {waits_for} again: see `ringipam conflicts`"
-    print_change(options, done, has_changed(), text)
+    print_change(options, done, text, changed=has_changed())
 
 
 def _within(conflicts: Mapping[str, Any], span: Range) -> list[View]:

@@ -171,7 +171,8 @@ def view(method: str, show: Callable[[Any], None], *passed: str) -> Run:
     """Return a command that calls a method of the client with the `passed` options, and shows the result."""
 
     def run(options: argparse.Namespace) -> None:
-        found = getattr(client(options), method)(*(getattr(options, name) for name in passed))
+        ask_daemon = getattr(client(options), method)
+        found = ask_daemon(*(getattr(options, name) for name in passed))
         (print_json if options.json else show)(found)
 
     return run

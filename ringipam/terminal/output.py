@@ -35,7 +35,7 @@ def print_answer(options: Namespace, data: object, *lines: str) -> None:
             print(line)
 
 
-def print_change(options: Namespace, data: Mapping[str, object], changed: bool, *lines: str) -> None:
+def print_change(options: Namespace, data: Mapping[str, object], *lines: str, changed: bool) -> None:
     """Like `print_answer`, for a command that changes something. Its JSON says whether it did."""
     print_answer(options, {**data, "changed": changed}, *lines)
 

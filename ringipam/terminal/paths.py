@@ -46,7 +46,8 @@ def check_paths(daemon: Client, source: int) -> list[Path]:
     if status["routes"] != "direct":
         return [Path(host, "not tested", f"this host runs with --routes {status['routes']}") for host in peers]
     waits_for("test packets between addresses of the cluster")
-    end_s, found = time.monotonic() + WAIT_S, dict[str, Path]()
+    end_s = time.monotonic() + WAIT_S
+    found = dict[str, Path]()
     while True:
         found |= _try(daemon, source, peers)
         peers = {host: address for host, address in peers.items() if found[host].result == "failed"}

@@ -125,7 +125,8 @@ class _Display:
 
     def answered(self) -> None:
         """The user has ended a line."""
-        self._quiet_since_s, self._line_is_open = time.monotonic(), False
+        self._quiet_since_s = time.monotonic()
+        self._line_is_open = False
 
     def _repeat(self, step: Callable[[], None], pause_s: float) -> None:
         while not self._ended.wait(pause_s):

@@ -37,7 +37,8 @@ def source_of(verb: Single, pools: Mapping[str, Pool], excluded_here: Sequence[R
     avoid = [(address, address + 1) for address in verb.avoid]
     if verb.settle_ms:
         assert verb.subnet is not None
-        subnet, settle_s = verb.subnet, longest_wait_s(verb.settle_ms / 1000, verb.subnet.range, pools)
+        subnet = verb.subnet
+        settle_s = longest_wait_s(verb.settle_ms / 1000, verb.subnet.range, pools)
     elif verb.pool and (pool := pools.get(verb.pool)):
         subnet, settle_s = pool.subnet, pool.settle
         if not pool.gateway:  # then the first address is the gateway

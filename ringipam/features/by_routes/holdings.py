@@ -75,7 +75,8 @@ class Holdings(Publisher):
         super().__init__(asker, boot)
         self.is_able = is_able
         """Whether the daemon may change routes."""
-        self._needed, self._ready = trio.Event(), trio.Event()
+        self._needed = trio.Event()
+        self._ready = trio.Event()
         self._returning: set[int] = set()
         """Addresses that this host is taking again, as their routes were gone."""
         self._undecided: set[str] = set()

@@ -164,7 +164,8 @@ class ByRoutesAsker:
     async def _planned(self) -> dict[str, Pool]:
         """Return the pools whose addresses are unique by routes."""
         if (plan := await self._reader.read()) is not self._plan:
-            self._plan, self._virtual = plan, _virtual(plan)
+            self._virtual = _virtual(plan)
+            self._plan = plan
             self._pools = {name: pool for name, pool in plan.pool.items() if pool.unique_by == "routes"}
         return self._pools
 

@@ -73,7 +73,8 @@ class Publisher:
         address, table = wanted.address, self.table
         ticket = new_ticket(address, int(time.time()), secrets.randbits(32))
         self.held[ticket.address] = ticket
-        network_changes, arrived = table.network_changes, table.arrivals.setdefault(ticket.address, set())
+        network_changes = table.network_changes
+        arrived = table.arrivals.setdefault(ticket.address, set())
         try:
             try:
                 add_route(table.netlink, route_to(ticket.route))

@@ -213,9 +213,10 @@ def _lacking_names(served: NamesDict, daemon: Client) -> list[str]:
     """Return why the containers will have no names, if they will not."""
     if (api := served.get("docker_api", "")) is None:
         return [dockerd.NO_API]
-    return [
-        warning for warning in daemon.status()["warnings"] if api and warning.startswith("DNS lacks") and api in warning
-    ]
+    warnings = daemon.status()["warnings"]
+    if not api:
+        return []
+    return [warning for warning in warnings if warning.startswith("DNS lacks") and api in warning]
 
 
 def _hidden(note: Note) -> list[str]:
@@ -276,8 +277,8 @@ def disconnect(options: Namespace) -> None:
         after = _without_our_server(before, read_settings(copy), read_note(path), {server, domain})
         block = bridge_of(before)
         former = _unused_bip(ours, leases)
-        moves = block is None or any(cidr.range.intersect(block.range) for cidr in ours)
-        if moves:
+        must_move = block is None or any(cidr.range.intersect(block.range) for cidr in ours)
+        if must_move:
             after["bip"] = former
         elif before["bip"] == former == _bridge_address() and dockerd.running():
             del after["bip"]  # Docker has moved, and stays there by itself
@@ -287,7 +288,7 @@ def disconnect(options: Namespace) -> None:
         if not options.dry_run:
             if after != before:
                 _write(path, after, keeps_copy=False)
-            released = [_release(daemon, lease, has_moved_now=moves) for lease in leases]
+            released = [_release(daemon, lease, has_moved_now=must_move) for lease in leases]
             _forget_connection(path)
     is_changed = after != before and not options.dry_run
     steps = []

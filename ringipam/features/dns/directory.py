@@ -196,7 +196,9 @@ class Directory(Part):
 
     def _show(self, request: int, verb: ShowNames) -> None:
         if self._serving is None:
-            self.effects.reply(request, NamesReport(None, None, [], [], None))
+            self.effects.reply(
+                request, NamesReport(domain=None, server=None, records=[], only_local_servers=[], docker_api=None)
+            )
             return
         self._read_register()
         sought = verb.text.lower().removesuffix(".").removesuffix(f".{self._serving.domain}")

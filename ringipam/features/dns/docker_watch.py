@@ -38,7 +38,8 @@ class DockerWatch:
         return any(address in subnet.range for subnet in self._subnets)
 
     def warnings(self) -> list[str]:
-        config, note = self._host.config, read_note()
+        config = self._host.config
+        note = read_note()
         told = note.networks if note else ()
         found = docker_networks.warnings({name: why for name, why in self._cut_off.items() if name not in told})
         is_watched = any("docker" in path.name for path in config.watched)

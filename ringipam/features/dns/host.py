@@ -82,12 +82,12 @@ async def _serving(host: Host) -> AsyncIterator[None]:
 
 async def _name_containers(host: Host) -> None:
     """Read the engines only while a host asks for names."""
-    await _until_wanted(host, True)
+    await _until_wanted(host, is_wanted=True)
     changed = host.node.watch(attrgetter("state"))
     while True:
         async with running(partial(_tell_containers, host, changed)):
-            await _until_wanted(host, False)
-        await _until_wanted(host, True)
+            await _until_wanted(host, is_wanted=False)
+        await _until_wanted(host, is_wanted=True)
 
 
 async def _until_wanted(host: Host, is_wanted: bool) -> None:

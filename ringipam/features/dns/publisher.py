@@ -114,7 +114,7 @@ class Publisher(Part):
             for change in list(self._changes)[-missed:]:
                 self._send(asker, change)
         else:
-            self._send(asker, NamesChanged(self._nonce, self._version, (), ()))
+            self._send(asker, NamesChanged(self._nonce, self._version, added=(), removed=()))
 
     def _answer_held(self) -> None:
         """Askers repeat slowly, so their questions are answered as soon as the wait for the engines ends."""
@@ -272,7 +272,9 @@ def _replacements_first(added: list[Record], removed: list[Record]) -> tuple[lis
 
 def _renamed(lease: Lease, verb: ChangeNames) -> Lease:
     """Raises RequestError if the label has no room."""
-    names = [name for name in labelled(lease) if verb.name and relative(name.lower(), verb.domain) != verb.name]
+    names = []
+    if verb.name:
+        names = [name for name in labelled(lease) if relative(name.lower(), verb.domain) != verb.name]
     text = " ".join([*names, verb.name] if verb.is_added else names)
     if len(LABEL + text) > LABEL_LENGTH_MAX or (text and len({*lease.labels, LABEL}) > LABELS_MAX):
         raise RequestError(f"the labels of {lease.id} have no room for the name {verb.name}")

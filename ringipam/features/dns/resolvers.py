@@ -94,7 +94,8 @@ def _lines(path: Path) -> Iterator[list[str]]:
     """Yield the words of each line that has a keyword and a value."""
     with suppress(OSError):
         for line in path.read_text(encoding="utf-8-sig", errors="replace").splitlines():
-            if len(words := line.partition("#")[0].partition(";")[0].split()) > 1:
+            words = line.partition("#")[0].partition(";")[0].split()
+            if len(words) > 1:
                 yield words
 
 

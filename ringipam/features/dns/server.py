@@ -83,7 +83,8 @@ class Server:
 
     def _expire(self) -> None:
         """What was found while names were missing lasts only for a moment."""
-        now_s, lookups = time.monotonic(), self._askers.lookups
+        now_s = time.monotonic()
+        lookups = self._askers.lookups
         is_complete = lookups is not None and lookups.is_complete
         is_full = len(self._cache) + len(self._askers) > CACHED_MAX
         if now_s >= self._expires_s or is_full or is_complete != self._was_complete:
@@ -199,7 +200,8 @@ class Server:
             idlest = next(iter(self._connections))
             del self._connections[idlest]
             idlest.cancel()
-        self._connections[scope := trio.CancelScope()] = None
+        scope = trio.CancelScope()
+        self._connections[scope] = None
         nursery.start_soon(self._serve_connection, connection, sender, scope)
 
     async def _serve_connection(self, accepted: socket.socket, sender: str, scope: trio.CancelScope) -> None:
@@ -216,7 +218,10 @@ class Server:
                 self._waiting -= 1
 
         async with trio.open_nursery() as nursery:
-            while is_query(query := await connection.receive()):
+            while True:
+                query = await connection.receive()
+                if not is_query(query):
+                    break
                 if scope in self._connections:
                     self._connections[scope] = self._connections.pop(scope)
                 self._expire()

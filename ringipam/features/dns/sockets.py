@@ -35,7 +35,8 @@ def listening(
     host: str, port: int, table: AddressTable, *, is_service: bool
 ) -> Iterator[tuple[socket.socket, socket.socket]]:
     """Yield the sockets for UDP and TCP. Only the daemon shares them with its service manager. Raises RequestError."""
-    address, kept = parse_address(host), {}
+    address = parse_address(host)
+    kept = {}
     with ExitStack() as stack:
         if is_service:
             for inherited in take_sockets(KEPT_AS):

@@ -52,7 +52,8 @@ class Upstream:
             async with trio.open_nursery() as nursery:
                 for server in sorted(servers, key=self._silent.__contains__):
                     asked_s = trio.current_time()
-                    nursery.start_soon(ask_one, server, failed := trio.Event())
+                    failed = trio.Event()
+                    nursery.start_soon(ask_one, server, failed)
                     with trio.move_on_after(WAIT_S):
                         await failed.wait()
                     if not (found or over_tcp) and self._heard_s.get(server, 0.0) < asked_s:
@@ -97,9 +98,10 @@ async def _connected(server: NameServer, kind: socket.SocketKind) -> trio.socket
 async def _by_udp(server: NameServer, query: bytes) -> bytes:
     with await _connected(server, socket.SOCK_DGRAM) as opened:
         await opened.send(query)
-        while (answer := await opened.recv(TCP_BYTES))[:2] != query[:2]:
-            pass
-        return answer
+        while True:
+            answer = await opened.recv(TCP_BYTES)
+            if answer[:2] == query[:2]:  # the same id
+                return answer
 
 
 async def _by_tcp(server: NameServer, query: bytes) -> bytes:

@@ -189,7 +189,9 @@ class _Decision:
                 self._guessed.add(at)
             if at in self._leases:
                 entry.prefix_len = self._leases[at].prefix_len
-            elif len(subnets := declared.of(at)[:1] or beside.of(at) or self._in_pools.of(at)) == 1:
+                continue
+            subnets = declared.of(at)[:1] or beside.of(at) or self._in_pools.of(at)
+            if len(subnets) == 1:
                 entry.prefix_len = subnets[0].prefix_len
             else:
                 entry.prefix_len = self._asked_len(entry.place, at)
@@ -227,7 +229,8 @@ class _Decision:
             self._changes.problems.append(Remark(span.place, f"ringipam would issue the range {text}: {advice}"))
 
     def _asked_len(self, place: str, address: int) -> int:
-        family, lens = family_of(address), self._choices.prefix_lens
+        family = family_of(address)
+        lens = self._choices.prefix_lens
         if family not in lens:
             question = f"{place}: what is the prefix length of {address_text(address)}"
             possible = range(1, 33) if family == 4 else range(33, 129)
@@ -236,7 +239,8 @@ class _Decision:
 
     def _add_pools(self, entries: Sequence[Entry]) -> None:
         """Make an unmanaged pool of each subnet that nothing else uses, so that its devices outlive this host."""
-        subnets = dict(declared := self._declared())
+        declared = self._declared()
+        subnets = dict(declared)
         for entry in entries:
             cidr = enclosing(entry.address, entry.prefix_len or 0)
             lease = self._leases.get(entry.address)
@@ -296,7 +300,8 @@ class _Decision:
         return any(not pool.managed and other.range.covers(cidr.range) for other, (_, pool) in self._pools.items())
 
     def _add_pool(self, subnet: Subnet) -> None:
-        name, cidr = as_name(f"net-{subnet.cidr}"), subnet.cidr
+        name = as_name(f"net-{subnet.cidr}")
+        cidr = subnet.cidr
         if name in self._cluster.plan.get("pool", {}):
             self._changes.notes.append(Remark(subnet.place, f"{cidr} becomes no pool: the name {name} is taken"))
             return
@@ -316,7 +321,9 @@ class _Decision:
         kept |= {entry.address for entry in entries} | self._virtual.keys()
         named = [(subnet.place, parse_address(subnet.gateway)) for subnet in found.subnets if subnet.gateway]
         named += found.routers
-        told = (enclosing(entry.address, entry.prefix_len) for entry in entries if entry.prefix_len and named)
+        if not named:
+            return []
+        told = (enclosing(entry.address, entry.prefix_len) for entry in entries if entry.prefix_len)
         subnets = Subnets([*(subnet.cidr for subnet in found.subnets), *told, *self._pools])
         for place, at in named:
             if at in kept or not self._in_ranges.of(at):
@@ -336,7 +343,8 @@ class _Decision:
     # ── addresses ────────────────────────────────────────────────────────────────────────────────
 
     def _add_entry(self, entry: Entry) -> None:
-        at, shown = entry.address, address_text(entry.address)
+        at = entry.address
+        shown = address_text(entry.address)
         if (first := self._seen.setdefault(at, entry)) is not entry:
             self._check_repeated(first, entry)
             return
@@ -378,7 +386,8 @@ class _Decision:
         return may_last and any(not self._pools[cidr][1].managed for cidr in self._in_pools.of(entry.address)[:1])
 
     def _check_repeated(self, first: Entry, entry: Entry) -> None:
-        shown, holder = address_text(entry.address), (entry.id, entry.name, entry.mac)
+        shown = address_text(entry.address)
+        holder = (entry.id, entry.name, entry.mac)
         has_other_note = entry.description not in ("", first.description)
         if (first.id, first.name, first.mac) != holder or (has_other_note and not any(holder)):
             raise RequestError(f"{shown} has another holder in {first.place}")

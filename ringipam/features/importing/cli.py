@@ -131,10 +131,10 @@ def _choices(options: Namespace) -> Choices:
 
     lens = {4 if length <= 32 else 6: length for length in options.prefix_len}
     columns = {role: [text for given_role, text in options.column if given_role == role] for role, _ in options.column}
-    pools = not options.no_pools
+    makes_pools = not options.no_pools
     command = shlex.join(_command(options)) if Path(options.file).is_file() else ""
     return Choices(
-        ask, columns, lens, options.unnamed, options.network, options.prefer, pools, options.includes, command
+        ask, columns, lens, options.unnamed, options.network, options.prefer, makes_pools, options.includes, command
     )
 
 
@@ -182,7 +182,7 @@ def _import(options: Namespace) -> None:
     if is_due:
         carry_out(daemon, cluster, changes, options.timeout)
     if options.json:
-        print_change(options, {"done": is_due, **_as_json(found, changes)}, is_due)
+        print_change(options, {"done": is_due, **_as_json(found, changes)}, changed=is_due)
     elif not refusal and not options.dry_run:
         print("imported" if is_due else "no changes")
     if refusal:
@@ -247,4 +247,6 @@ def _hand_back(options: Namespace) -> None:
 
     _check_local(options)
     written = write(options.directory, addresses(client(options), options.network, warn), warn)
-    print_change(options, {"written": list(map(str, written))}, bool(written), *(f"wrote {path}" for path in written))
+    print_change(
+        options, {"written": list(map(str, written))}, *(f"wrote {path}" for path in written), changed=bool(written)
+    )

@@ -129,7 +129,7 @@ class Found:
     def skipped_notes(self) -> Iterator[Remark]:
         for (name, why), lines in self.skipped.items():
             runs = list(islice(_runs(sorted(lines)), RUNS_MAX))
-            text = ", ".join(f"{run[0]}-{run[-1]}" if run[1:] else str(run[0]) for run in runs)
+            text = ", ".join(f"{run[0]}-{run[-1]}" if len(run) > 1 else str(run[0]) for run in runs)
             if more := len(lines) - sum(map(len, runs)):
                 text += f" and {more:,} more"
             noun = "lines" if len(lines) > 1 else "line"

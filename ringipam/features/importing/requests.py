@@ -170,7 +170,7 @@ def _is_visible(path: str, namespace: str) -> bool:
 def _spans(addresses: Iterable[int]) -> tuple[Range, ...]:
     """Return the ranges from the first to the last of neighbouring addresses."""
     near = (list(same) for _, same in groupby(sorted(addresses), lambda address: address >> GATHERED_BITS))
-    return tuple(Range(same[0], same[-1] + 1) for same in near if same[1:])
+    return tuple(Range(same[0], same[-1] + 1) for same in near if len(same) > 1)
 
 
 async def _ask_all(ask: Ask, verbs: Sequence[Verb], at_once: int = AT_ONCE_WITH_OTHERS) -> None:

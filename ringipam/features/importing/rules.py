@@ -45,18 +45,20 @@ class Ground(Part):
         own = {address_text(at): user for at in self.unleased.needed if (user := self.holders.own_of_another(at))}
         refusals = {name: self.pools.refusal_of_host(pool.subnet.start) for name, pool in self.pools.all.items()}
         pools = {name: refusal for name, refusal in refusals.items() if refusal}
-        copies = self.settings.copies > 0
-        others = bool(self.members.others())
+        has_copies = self.settings.copies > 0
+        has_others = bool(self.members.others())
         # A host that has met nobody, although others own addresses, cannot tell whether it had leases before.
         needs_ring = bool(self.possession.cluster or self.settings.ranges or self.settings.dial)
-        recovering = self.holders.is_recovering() or (needs_ring and not (others or self.possession.complete()))
+        recovering = self.holders.is_recovering() or (needs_ring and not (has_others or self.possession.complete()))
         held = self.register.held_within() if verb.devices_of else ()
         devices = [str(lease.address) for lease in held if is_device(lease) and lease.host == verb.devices_of]
         obstacle = self._lasting.obstacle()
         now = int(self.effects.date().timestamp())
         withheld = self._withheld()
         offered = [str(offer.lease.address) for offer in self.holders.still_offered(ALL_ADDRESSES)]
-        report = ObstaclesReport(own, pools, obstacle, copies, others, recovering, devices, withheld, now, offered)
+        report = ObstaclesReport(
+            own, pools, obstacle, has_copies, has_others, recovering, devices, withheld, now, offered
+        )
         self.effects.reply(request, report)
 
     def _withheld(self) -> list[list[str]]:

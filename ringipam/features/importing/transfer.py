@@ -241,7 +241,8 @@ def _make(
             try:
                 daemon.import_batch(claims=claims, timeout=timeout)
             except RingIpamError as error:
-                if isinstance(index := error.details.get("index"), int):
+                index = error.details.get("index")
+                if isinstance(index, int):
                     raise type(error)(f"{steps[start + index].place}: {error.message}") from None
                 raise
     check()
@@ -364,7 +365,7 @@ def _batches(items: Sequence[T], title: str) -> Iterator[tuple[int, Sequence[T]]
         start = 0
         while start < len(items):
             batch = items[start : start + BATCH]
-            while len(json.encode(batch)) > BATCH_SIZE_MAX and batch[1:]:
+            while len(json.encode(batch)) > BATCH_SIZE_MAX and len(batch) > 1:
                 batch = batch[: len(batch) // 2]
             yield start, batch
             start += len(batch)

@@ -33,7 +33,8 @@ from ringipam.terminal.output import (
 def add_commands(commands: Commands) -> None:
     about = "machines, which keep their addresses until they are removed"
     actions = add_group(commands, "machine", about, "add|address|attach|detach|list|remove")
-    name, address = argument("machine", "NAME"), argument("address", "ADDRESS")
+    name = argument("machine", "NAME")
+    address = argument("address", "ADDRESS")
     mac = argument("--mac", about="of the interface from which it boots", required=True)
     about = "add a machine, or change its MAC address once the old hardware is off"
     add_command(
@@ -80,7 +81,7 @@ def _add(options: Namespace) -> None:
     has_changed = _watching(options)
     former = {lease.mac for lease in with_helpers(daemon.lookup(f"machine:{options.machine}"))}
     daemon.add_machine(options.machine, options.mac, options.description)
-    print_change(options, {}, has_changed())
+    print_change(options, {}, changed=has_changed())
     for mac in filter(None, former - {check_mac(options.mac)}):
         warn(f"the old hardware of {options.machine} ({mac}) must be off: the new one gets its addresses")
 
@@ -88,7 +89,7 @@ def _add(options: Namespace) -> None:
 def _address(options: Namespace) -> None:
     has_changed = _watching(options)
     lease, unreached = client(options).machine_address(options.machine, options.pool, options.mac, options.timeout)
-    print_change(options, lease.as_json() | {"unreached": unreached}, has_changed(), lease.interface)
+    print_change(options, lease.as_json() | {"unreached": unreached}, lease.interface, changed=has_changed())
     if unreached:
         warn(f"{', '.join(unreached)} cannot be reached, and will offer the address by DHCP when it is back")
 
@@ -96,12 +97,12 @@ def _address(options: Namespace) -> None:
 def _attach(options: Namespace, on: bool = True) -> None:
     has_changed = _watching(options)
     client(options).attach(options.machine, options.address, on)
-    print_change(options, {}, has_changed())
+    print_change(options, {}, changed=has_changed())
 
 
 def _remove(options: Namespace) -> None:
     client(options).remove_machine(options.machine)
-    print_change(options, {}, True)
+    print_change(options, {}, changed=True)
 
 
 def _list(report: dict[str, Any]) -> None:

@@ -178,8 +178,8 @@ class Dhcp(LastingHooks):
         others = self.members.others()
         if not self._servers.may_begin_here():
             # What ends now cannot begin again, and a network may only be away for a moment.
-            stays = has_server and self.members.me.standing is Standing.MEMBER
-            wanted = told if stays else {str(pool.subnet) for pool in self._allowed().values()}
+            keeps_serving = has_server and self.members.me.standing is Standing.MEMBER
+            wanted = told if keeps_serving else {str(pool.subnet) for pool in self._allowed().values()}
         self._warn_of_delay(new, others)
         still = {str(pool.subnet) for pool in self._served.values()} if is_settled else told
         if (now := wanted | still) != told:
@@ -301,7 +301,9 @@ class Dhcp(LastingHooks):
     def _rivals(self, address: int, mac: str) -> list[Lease]:
         """The leases that the server could offer an interface in the network of an address, oldest first."""
         network = next((cidr for cidr in self._networks if address in cidr.range), None)
+        if network is None:
+            return []
         served = (
             lease for lease in self.register.of_mac(mac) if self._is_served(lease.at) and not self._doubt(lease.at, mac)
         )
-        return [lease for lease in served if network is not None and lease.at in network.range]
+        return [lease for lease in served if lease.at in network.range]

@@ -169,12 +169,12 @@ def find_readers(directory: Path) -> list[int]:
             if (process / "comm").read_bytes() != b"dnsmasq\n":
                 continue
             try:
-                reads = any(wanted in _while_open(file) for file in (process / "fdinfo").iterdir())
+                is_reading = any(wanted in _while_open(file) for file in (process / "fdinfo").iterdir())
                 # If the directory was deleted and made again, dnsmasq has lost its watch, and keeps all entries.
-                may_read = not reads and directory.samefile(f"{process}/root{directory.resolve()}")
+                may_read = not is_reading and directory.samefile(f"{process}/root{directory.resolve()}")
             except PermissionError:  # that needs the capability CAP_SYS_PTRACE
-                reads, may_read = False, True
-            if reads or (may_read and directory.resolve() in _configured_directories(process)):
+                is_reading, may_read = False, True
+            if is_reading or (may_read and directory.resolve() in _configured_directories(process)):
                 readers.append(int(process.name))
     return readers
 

@@ -154,7 +154,7 @@ class DhcpKeeper:
             if directory == self._hosts.directory and self._server:
                 continue
             former = Hosts(directory)
-            if not await former.read_again([], {}):
+            if not await former.read_again(relays=[], lost={}):
                 await self._check_unread(former)
         self._note.write_text(str(self._hosts.directory))
 

@@ -79,7 +79,9 @@ class Notice(Part):
             if peer in self._informed:
                 self._compare(peer)
             else:
-                self.effects.send(peer, Members((), (), self.shared.documents.get(self._document, ())))
+                self.effects.send(
+                    peer, Members(members=(), spans=(), documents=self.shared.documents.get(self._document, ()))
+                )
                 self.effects.send(peer, Members((), (Range(at, at + 1),)))  # it answers with what it has stored there
 
     def _answered(self, sender: str, message: Members) -> None:

@@ -74,12 +74,12 @@ def _add(options: Namespace) -> None:
     has_changed = watching(options, look)
     added = daemon.add_names(options.set, options.pattern, options.pool, options.timeout)
     names = count_text(added["names"], "name", number=size_text)
-    print_change(options, added, has_changed(), f"the set {added['set']} has {names} for {added['cidr']}")
+    print_change(options, added, f"the set {added['set']} has {names} for {added['cidr']}", changed=has_changed())
 
 
 def _remove(options: Namespace) -> None:
     removed = client(options).remove_names(options.set, options.timeout)
-    print_change(options, removed, True, f"removed the set {removed['set']}")
+    print_change(options, removed, f"removed the set {removed['set']}", changed=True)
 
 
 def _lease(options: Namespace) -> None:
@@ -98,7 +98,7 @@ def _show(options: Namespace, get: Callable[[Client], LeasedNameDict]) -> None:
     daemon = client(options)
     has_changed = watching_leases(options, daemon, options.id)
     leased = get(daemon)
-    print_change(options, leased, has_changed(), f"{leased['name']} {_interface(leased)}")
+    print_change(options, leased, f"{leased['name']} {_interface(leased)}", changed=has_changed())
     if answer := leased["lease"]["labels"].get(FOREIGN):
         warn(f"{leased['lease']['address']} is in use already: {answer}")
 

@@ -39,7 +39,8 @@ def add_commands(commands: Commands) -> None:
 
 
 def _length(text: str) -> int:
-    if not (length := text.removeprefix("/")).isdecimal() or int(length) > 128:
+    length = text.removeprefix("/")
+    if not length.isdecimal() or int(length) > 128:
         raise ArgumentTypeError(f"not a prefix length, such as 20 for 4,096 addresses of IPv4: {text!r}")
     return int(length)
 
@@ -87,7 +88,8 @@ def _list(options: Namespace) -> None:
 
 
 def _remove(options: Namespace) -> None:
-    daemon, end_s = client(options), time.monotonic() + GATEWAYS_S
+    daemon = client(options)
+    end_s = time.monotonic() + GATEWAYS_S
     done = None
     while done is None:
         try:

@@ -75,7 +75,9 @@ class Creating(Part):
         if subnets := self._networks(self.shared).subnets.get(verb.name):
             if not any(_fits(subnet, verb) for subnet in subnets):
                 raise InUseError(f"the network {verb.name} exists, and has {' and '.join(map(str, subnets))}")
-            self.effects.reply(request, ChangedNetworkReport(report(self, verb.name, subnets), False, []))
+            self.effects.reply(
+                request, ChangedNetworkReport(report(self, verb.name, subnets), changed=False, warnings=[])
+            )
             return
         if verb.size is not None and all(verb.size > whole.bits - 2 for whole in self.ranges.all):
             raise RequestError(f"a subnet of /{verb.size} is too small for a gateway and a container")
@@ -213,7 +215,7 @@ class Creating(Part):
     def _finish(self, search: _Search) -> None:
         name = search.verb.name
         network = report(self, name, self._networks(self.shared).subnets[name])
-        self._answer(name, ChangedNetworkReport(network, True, search.warnings))
+        self._answer(name, ChangedNetworkReport(network, changed=True, warnings=search.warnings))
 
     def _answer(self, name: str, answer: ChangedNetworkReport | RingIpamError) -> None:
         del self._searches[name]

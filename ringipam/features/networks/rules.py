@@ -136,7 +136,8 @@ class NetworkTables(Part):
 
     def _delete(self, request: int, verb: DeleteNetwork) -> None:
         """A pool stays if it has another name than the network, or if a tenant or a namespace names it."""
-        network, contents = self._named(verb.name), self.shared.contents
+        network = self._named(verb.name)
+        contents = self.shared.contents
         tables = (text for name, text in contents.items() if name.startswith(table_prefixes()))
         is_its_own = verb.name in network.pools and not any(f'"{verb.name}"' in text for text in tables)
         names = [f"{NETWORK}/{verb.name}"]
@@ -145,7 +146,7 @@ class NetworkTables(Part):
         self.shared.change({name: "" for name in names if name in contents})
         kept = [pool for pool in network.pools if pool in self.pools.all]
         warnings = [f"the pool {pool} stays, and its containers are no longer kept apart" for pool in kept]
-        self.effects.reply(request, ChangedNetworkReport(network, True, warnings))
+        self.effects.reply(request, ChangedNetworkReport(network, changed=True, warnings=warnings))
 
     def _filter(self, request: int, verb: FindFilter) -> None:
         if not self._networks:

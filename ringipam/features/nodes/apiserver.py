@@ -127,7 +127,8 @@ class ApiServer:
             with closing(connection):
                 connection.request("GET", f"/api/v1/nodes?{urlencode(query)}", headers=headers)
                 with connection.getresponse() as answer:
-                    status, body = answer.status, answer.read(BODY_SIZE_MAX)
+                    status = answer.status
+                    body = answer.read(BODY_SIZE_MAX)
         except ssl.SSLCertVerificationError as error:
             raise ApiServerError(f"its certificate is not accepted: {error.verify_message}") from None
         except (OSError, HTTPException, UnicodeError) as error:

@@ -71,7 +71,8 @@ class _Nodes:
         while True:
             new_peer.take()
             try:
-                pause_s, retry_s = await step(), RETRY_S_MIN
+                pause_s = await step()
+                retry_s = RETRY_S_MIN
                 self._failures.pop(step, None)
             except ApiServerError as error:
                 self._failures[step] = str(error)

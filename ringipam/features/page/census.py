@@ -61,7 +61,7 @@ class OwnCensus:
     def __init__(self, part: Part) -> None:
         self._part = part
         self._current = CurrentNetworks()
-        self._census = Census((), ())
+        self._census = Census(ranges=(), networks=())
         self._commit, self._next_ms = -1, 0
         self._places: tuple[tuple[Cidr, ...], Networks] | None = None
 

@@ -57,7 +57,7 @@ class Chronicle(Part):
         self._is_new = True
         """Whether this host is still learning what the cluster had before."""
         self._was_compared = False
-        self._known = _Known({}, {}, {})
+        self._known = _Known(standings={}, ranges={}, plan={})
         self._standings = -1
         self._plan: Plan | None = None
         """With `_standings`, it shows cheaply that `_known` is still current."""
@@ -139,7 +139,8 @@ class Chronicle(Part):
         settled_ms, self._settled_ms = self._settled_ms, {}
         holders = _grouped(self._holdings()) if groups else {}
         for name in groups:
-            hosts, former = tuple(holders.get(name, ())), places.get(name)
+            hosts = tuple(holders.get(name, ()))
+            former = places.get(name)
             if len(hosts) != 1:
                 self._settled_ms[name] = settled_ms.get(name, now + UNSETTLED_MS)
             if now >= self._settled_ms.get(name, now):
@@ -159,7 +160,8 @@ class Chronicle(Part):
     def _log_moves(self, moved: Iterable[tuple[tuple[Hosts, Hosts], str]]) -> None:
         moves = _grouped(moved)
         for (former, hosts), groups in islice(moves.items(), MOVES_MAX):
-            here, there = names_text(hosts, NAMES_MAX), names_text(former, NAMES_MAX)
+            here = names_text(hosts, NAMES_MAX)
+            there = names_text(former, NAMES_MAX)
             is_ = "are" if len(groups) > 1 else "is"
             if not hosts:
                 what = f"{is_} no longer up on {there}, nor on any host that can be reached"

@@ -124,7 +124,8 @@ class Glances(Part):
     def _spares(self) -> Counter[Cidr | None]:
         """The spare addresses of each range. Counted rarely, as that looks at every lease."""
         if self.effects.now >= self._spare_ms:
-            self._spare_ms, self._spare = self.effects.now + SPARES_MS, Counter()
+            self._spare_ms = self.effects.now + SPARES_MS
+            self._spare = Counter()
             if any(pool.standby for pool in self.pools.all.values()):
                 for at, lease in self.leases.by_address():
                     if lease.id.startswith(SPARE):

@@ -73,7 +73,7 @@ def _event(line: Line) -> EventReport:
 
 async def _page(config: Config, request: ShowPage) -> PageReport:
     if config.http is None:
-        return PageReport(None, False, None)
+        return PageReport(url=None, is_local=False, token_file=None)
     name, port = parse_endpoint(config.http, None)
     is_local = is_loopback(name)
     if name in ("", "0.0.0.0", "::"):

@@ -77,7 +77,8 @@ class Search(Survey[Hits]):
 
     def _lasting(self, text: str) -> list[Lease]:
         """The matches among the leases that every host knows. A machine's own note and MAC address count, too."""
-        leases, sought = self.register.held_within(), text.casefold()
+        leases = self.register.held_within()
+        sought = text.casefold()
         mac = sought
         with suppress(RequestError):
             mac = check_mac(text)

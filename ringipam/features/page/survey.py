@@ -76,7 +76,8 @@ class Survey(Part, Generic[F]):
             findings.sort(key=lambda finding: finding.source.commit)
             newest = {finding.source.peer: finding for finding in findings}
             used = [newest[peer] for peer in (self.me, *others) if peer in newest]
-            title, not_asked = self.members.title, sorted((*absent, *exchange.silent))
+            title = self.members.title
+            not_asked = sorted((*absent, *exchange.silent))
             origins = Origins(
                 [CopyReport(title(peer), newest[peer].source.age_ms // 1000) for peer in not_asked if peer in newest],
                 [title(peer) for peer in others if peer not in newest],

@@ -63,7 +63,8 @@ def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
     try:
         subnets = blocks.lease_new()
         settings = [*(f"--subnet={subnet}" for subnet in subnets), f"--label={DAEMON_LABEL}={blocks.socket}"]
-        if mtu := options.mtu or blocks.tunnel_mtu() or _mtu_of_the_way_out(subnets):
+        mtu = options.mtu or blocks.tunnel_mtu() or _mtu_of_the_way_out(subnets)
+        if mtu:
             settings.append(f"--opt=mtu={mtu}")
         waits_for("Podman")
         settings += _joining(subnets, blocks.networks) or resolver.options(blocks.resolver)
@@ -106,7 +107,8 @@ def _mtu_of_the_way_out(subnets: list[Cidr]) -> int | None:
 def remove(options: Namespace) -> None:
     name = options.name
     with _Blocks(options, "remove") as blocks:
-        network, leases = blocks.network(), blocks.leases()
+        network = blocks.network()
+        leases = blocks.leases()
         if network is None and not leases:
             raise NotFoundError(f"there is no Podman network {name}, and no lease of one", already_done=True)
         if network is not None:
@@ -199,7 +201,8 @@ class _Blocks:
     def _ipv6_of(self, network: str) -> tuple[int, str]:
         """Return the prefix length and pool of a network's IPv6 block. Any other block would open its containers."""
         for name, pool in self._daemon.plan()["plan"].get("pool", {}).items():
-            if (subnet := parse_cidr(pool["cidr"])).family == 6 and self.networks.of(subnet.start) == network:
+            subnet = parse_cidr(pool["cidr"])
+            if subnet.family == 6 and self.networks.of(subnet.start) == network:
                 return block_length(subnet), name
         raise RequestError(
             f"the network {network} has no subnet of IPv6: leave out --ipv6, or add a pool of IPv6 to the network's"
@@ -232,7 +235,8 @@ class _Blocks:
         """Release the blocks that Podman has given up. Returns why each of the others is still in use."""
         leases = self.leases()
         with Netlink() as netlink:
-            networks, own = _networks(), addresses(netlink)
+            networks = _networks()
+            own = addresses(netlink)
         obstacles = []
         for lease in leases:
             names = [

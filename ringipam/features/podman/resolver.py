@@ -27,9 +27,12 @@ class Resolver(NamedTuple):
 
 def resolver_of(daemon: Client) -> Resolver | None:
     """Return None unless the daemon serves DNS where containers can ask."""
+    if "dns" not in FEATURES:
+        return None
     with suppress(RingIpamError):
-        if "dns" in FEATURES and (found := daemon.dns_names(limit=1, own=True))["server"]:
-            address, port = parse_endpoint(found["server"] or "")
+        found = daemon.dns_names(limit=1, own=True)
+        if found["server"]:
+            address, port = parse_endpoint(found["server"])
             if port == 53 and not ip_address(address).is_loopback:
                 return Resolver(address, found["domain"] or "", found.get("only_local_servers", []))
     return None

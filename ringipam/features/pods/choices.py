@@ -69,7 +69,8 @@ class Choices(Part):
         names = best_match(verb.namespace, ((table.match, table.pools) for table in self._stays.namespaces))
         if not names:
             return NamespacePools(()) if self.knows_documents() else None
-        first, pod = first_pools(names, self.shared.plan), f"{verb.namespace}/{verb.pod}"
+        first = first_pools(names, self.shared.plan)
+        pod = f"{verb.namespace}/{verb.pod}"
         if len(first) < len(names) or len(set(first.values())) == len(names) or self._stays.rule(pod) is None:
             return NamespacePools(names)
         kept = [at for at, service in self.pools.kept.items() if service == pod]
@@ -108,7 +109,8 @@ class Choices(Part):
         if (lease := self.leases.at(address)) is None or lease.via != "cni" or lease.class_ != CONTAINER:
             return ""
         step = f"If its container is gone, run `ringipam release {lease.id}` on this host"
-        if self.holders.is_former_peer(owner := self.possession.ring.at(address).owner):
+        owner = self.possession.ring.at(address).owner
+        if self.holders.is_former_peer(owner):
             return (
                 f"This host has lost its data, and got that lease back from a copy. {step}. Then check `ringipam list`,"
                 f" and run `ringipam remove-peer {owner} --off`"

@@ -37,4 +37,4 @@ def _list(options: Namespace) -> None:
 def _forget(options: Namespace) -> None:
     report = client(options).forget_kept(options.service)
     lines = [f"{kept['address']} is no longer kept for {kept['service']}" for kept in report["kept"]]
-    print_change(options, report, True, *lines)
+    print_change(options, report, *lines, changed=True)

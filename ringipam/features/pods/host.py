@@ -87,8 +87,10 @@ def _is_of_pod(verb: AllocateAll) -> bool:
 def _explained(error: RingIpamError, chosen: Chosen) -> str:
     if not chosen.claimed:
         return error.message
-    kept, name = " and ".join(map(address_text, chosen.claimed)), chosen.service
-    reason, holder = error.message, error.details.get("holder")
+    kept = " and ".join(map(address_text, chosen.claimed))
+    name = chosen.service
+    reason = error.message
+    holder = error.details.get("holder")
     if isinstance(holder, dict) and SANDBOX_ID.fullmatch(str(holder["id"])):  # another host tells only the id
         reason = reason.replace(holder["id"], f"the container {holder['id'][:12]}")
     if any(words in reason for words in RESTS):

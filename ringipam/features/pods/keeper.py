@@ -79,7 +79,8 @@ class Keeper(Part):
         self._write({at: self._updated(at) for at in own})
         labelled = [lease for lease in self.leases if SERVICE in lease.labels]
         for lease in labelled:
-            service, stay = keeping_service(lease), self._stays.all.get(lease.at)
+            service = keeping_service(lease)
+            stay = self._stays.all.get(lease.at)
             if service is None or (stay is not None and stay.service == service) or self._stays.of(service):
                 continue
             if self._stays.rule(service.name) is not None and self._owns(lease.at):
@@ -90,7 +91,8 @@ class Keeper(Part):
 
     def _updated(self, address: int) -> Stay | None:
         """Return what the document of an address becomes; None to delete it."""
-        stay, now_s = self._stays.all[address], int(self.effects.date().timestamp())
+        stay = self._stays.all[address]
+        now_s = int(self.effects.date().timestamp())
         is_used = keeping_service(self.leases.at(address)) == stay.service
         if stay.is_forgotten:
             return stay if is_used else None

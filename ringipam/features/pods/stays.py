@@ -47,8 +47,8 @@ class Stay(Struct, frozen=True, omit_defaults=True):
 def asking_service(labels: Mapping[str, str]) -> Service | None:
     """Return the service of a request of CNI, unless it has no name that fits into a label."""
     name = "/".join(filter(None, (labels.get(NAMESPACE), labels.get(POD))))
-    fits = POD in labels and name.isascii() and len(SERVICE + name) <= LABEL_LENGTH_MAX
-    return _service(name, labels) if fits else None
+    is_valid = POD in labels and name.isascii() and len(SERVICE + name) <= LABEL_LENGTH_MAX
+    return _service(name, labels) if is_valid else None
 
 
 def keeping_service(lease: Lease | None) -> Service | None:

@@ -42,7 +42,8 @@ def add_commands(commands: Commands) -> None:
     add_command(actions, "restore", "issue and route a draining or retired range again", _restore, whole, YES, *DAEMON)
     commands.choices["range"].instead = {"undrain": "ringipam range restore", "remove": "ringipam range drain"}
     listing = actions.choices["list"]
-    argument("range", "CIDR", "show what is left in this range", nargs="?", type=checked(parse_range))(listing)
+    about = "show what is left in this range"
+    listing.add_argument("range", metavar="CIDR", help=about, nargs="?", type=checked(parse_range))
     listing.set_defaults(run=partial(_list, listing.get_default("run")))
 
 
@@ -68,7 +69,7 @@ def _change(options: Namespace, change: Callable[[str], RangeStateDict], consequ
     done = change(options.range)
     if done["unconfirmed"]:
         warn(f"note: not every host acts on this yet: {done['reason']}")
-    print_change(options, done, has_changed(), f"{done['range']} is {done['state']}: {consequence}")
+    print_change(options, done, f"{done['range']} is {done['state']}: {consequence}", changed=has_changed())
 
 
 def _list(list_all: Run, options: Namespace) -> int | None:

@@ -141,7 +141,7 @@ def _remove(options: Namespace) -> None:
         raise RequestError(f"cannot remove routes: {error.strerror or error}") from None
     removed = list(dict.fromkeys(str(route.destination) for route in found))  # a tunnel has two for each prefix
     text = f"removed {count_text(len(removed), 'route')} and the firewall rules of ringipam"
-    print_change(options, {"removed": removed}, any((removed, had_tunnel, *had_rules)), text)
+    print_change(options, {"removed": removed}, text, changed=any((removed, had_tunnel, *had_rules)))
 
 
 CONNECT_AGAIN = "programs on the hosts themselves must connect again to the containers of other hosts"

@@ -150,7 +150,8 @@ class Firewalls:
 
     async def keep_nftables(self) -> None:
         """Add what is missing, until cancelled. Docker writes a chain anew for each container."""
-        tables, own = nftables.KnownTables(), OwnTable(tunnel_table(self._port))
+        tables = nftables.KnownTables()
+        own = OwnTable(tunnel_table(self._port))
 
         async def look(wanted: Opening) -> bool:
             await in_thread(own.keep, _for_the_tunnel(wanted))
@@ -167,7 +168,8 @@ class Firewalls:
                 changes = stack.enter_context(Changes(nftables.RULES, nftables.NETLINK_NETFILTER))
             while True:
                 wait = self._waits[what] = trio.CancelScope()
-                begun_s, is_done = trio.current_time(), self._wanted is None
+                begun_s = trio.current_time()
+                is_done = self._wanted is None
                 if changes:
                     changes.any()
                 if self._wanted:

@@ -229,7 +229,8 @@ class RouteKeeper:
         self._publish(plan.routing)
 
     async def _apply_to_tunnel(self) -> None:
-        wanted, paths = self._ring.found.tunnels, Paths()
+        wanted = self._ring.found.tunnels
+        paths = Paths()
         if wanted.switch:
             with suppress(OSError):  # the comparison of the routes reports it
                 paths = tunnel_paths(self.observers.observed())

@@ -68,7 +68,8 @@ class Prefixes:
 
     def _assign(self, block: _Block, start: int, size: int, stretches: Sequence[Stretch]) -> None:
         block.inherited = None
-        if (first := stretches[0]).start <= start and start + size <= first.end:
+        first = stretches[0]
+        if first.start <= start and start + size <= first.end:
             block.hops = frozenset([first.hop] if first.hop else [])
             self._merge(block, start, size)
             return

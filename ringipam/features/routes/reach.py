@@ -102,7 +102,8 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
         unknown = f"no container of {host} is known"
         if host in lent:
             unknown = f"only the engine on {host} knows the addresses of its containers: ping one yourself"
-        found.append(Tested(host, "", "", "not tested", why if host in held else unknown))
+        detail = why if host in held else unknown
+        found.append(Tested(host, source="", target="", result="not tested", detail=detail))
     return sorted(found)
 
 
@@ -245,7 +246,8 @@ def _not_forwarded(source: _Container, target: int) -> str:
 
 def _taken_by_rule(netlink: Netlink, main: list[Route], source: int, target: int, ranges: Collection[Cidr]) -> str:
     """Name the rule of policy routing that keeps the packets or their answers from the main table, or ""."""
-    out, back = _best(main, target), _best(main, source)
+    out = _best(main, target)
+    back = _best(main, source)
     if out is None or back is None:
         return ""
     refusal = ""

@@ -130,7 +130,8 @@ class NextHops(Part):
         found: dict[str, list[Cidr]] = {}
         for prefix in sorted(prefixes, key=lambda prefix: (prefix.start, prefix.prefix_len)):
             found.setdefault(self._view.peers.get(prefix, ""), []).append(prefix)
-        own, gone = tuple(found.pop(self.me, ())), tuple(found.pop("", ()))
+        own = tuple(found.pop(self.me, ()))
+        gone = tuple(found.pop("", ()))
         hosts = ((owned, name_of(peer), self._next_hops[peer]) for peer, owned in found.items())
         others = tuple(PrefixOwner(prefix, name, hops) for owned, name, hops in hosts for prefix in owned)
         return replace(self._frame, own=own, others=others, gone=gone)
@@ -209,8 +210,8 @@ class NextHops(Part):
 
     def _new_frame(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
         """Work out all that does not follow from the ring."""
-        part_of_ring = self.possession.cluster and not self.members.gone(self.me)
-        exceptions = {whole: self._exceptions(whole, members) for whole in self.ranges.all if part_of_ring}
+        is_in_ring = self.possession.cluster and not self.members.gone(self.me)
+        exceptions = {whole: self._exceptions(whole, members) for whole in self.ranges.all} if is_in_ring else {}
         unrouted = [span for whole, stretches in exceptions.items() for span in self._unrouted(whole, stretches)]
         reachable = {peer for peer in members if self.members.reachable(peer)}
         alive = {name_of(peer): peer for peer in members if peer in reachable}

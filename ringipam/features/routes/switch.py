@@ -107,8 +107,10 @@ class TunnelSwitch(Part):
                 "this host has --tunnels, but its ring has no tunnels, so nothing between containers is encrypted: run"
                 " `ringipam tunnels on`, or remove the option"
             )
-        if state == "trying" and not self.members.reachable(writer := self.shared.documents[ATTEMPT][0].writer):
-            yield f"{name_of(writer)} has not finished trying the tunnels: run `ringipam tunnels on` or `off`"
+        if state == "trying":
+            writer = self.shared.documents[ATTEMPT][0].writer
+            if not self.members.reachable(writer):
+                yield f"{name_of(writer)} has not finished trying the tunnels: run `ringipam tunnels on` or `off`"
         if {"", "on"} <= {*self.shared.rivals(SWITCH)}:
             yield (
                 f"two operators have switched the tunnels at the same time, and they are {state}. Decide which state"
@@ -215,7 +217,7 @@ class TunnelSwitch(Part):
         if obstacles and not attempt.verb.force:
             if attempt.switch:
                 self.shared.change({ATTEMPT: ""})
-            more = f"; and {len(obstacles) - NAMED_MAX} more" if obstacles[NAMED_MAX:] else ""
+            more = f"; and {len(obstacles) - NAMED_MAX} more" if len(obstacles) > NAMED_MAX else ""
             advice = f"; {ADVERTISE}" if attempt.has_silent_hosts else ""
             named = "; ".join(obstacles[:NAMED_MAX])
             text = f"the tunnels stay off: {named}{more}{advice}. --force cuts such hosts off"

@@ -72,10 +72,10 @@ class RouteTable:
         """Take a change that others have made. A route of theirs with our metric may have replaced ours."""
         if route.protocol == PROTOCOL or route.metric in (METRIC, BACKSTOP):
             self._noted.add((route.destination, route.metric))
-            self._know(is_added and route.protocol == PROTOCOL, route)
+            self._know(route, is_there=is_added and route.protocol == PROTOCOL)
             self._open.add(route.destination)
 
-    def _know(self, is_there: bool, route: Route) -> None:
+    def _know(self, route: Route, *, is_there: bool) -> None:
         known = self._backstops if route.metric == BACKSTOP else self._there
         if is_there:
             known[route.destination] = route
@@ -126,7 +126,7 @@ class RouteTable:
         # OSPFv2 names a prefix by its first or last address. A routing daemon drops a new one whose name is taken.
         ends = {end for route in missing for end in _ends(route.destination)} if is_exported else set()
         ours = [prefix for prefix in unneeded if prefix not in foreign]
-        in_the_way = {prefix for prefix in ours if ends and not ends.isdisjoint(_ends(prefix))}
+        in_the_way = {prefix for prefix in ours if not ends.isdisjoint(_ends(prefix))} if ends else set()
         gone = {prefix for prefix in ours if prefix not in in_the_way and not stays(prefix)}
         self._open.update(set(unneeded) - in_the_way - gone)
         await self._remove(in_the_way)
@@ -147,7 +147,8 @@ class RouteTable:
 
     async def _read(self) -> None:
         await self._pause()  # takes the reports that are older than the list
-        found, devices = each_route(self._netlink), set()
+        found = each_route(self._netlink)
+        devices = set()
         self._there = {}
         self._backstops = {}
         self._noted = set()
@@ -155,7 +156,7 @@ class RouteTable:
         self._open.update(self._wanted, self.kept)
         async for route in paced(found, self._pause):
             if (route.destination, route.metric) not in self._noted:
-                self._know(True, route)
+                self._know(route, is_there=True)
                 self._open.add(route.destination)
             devices.add(route.device)
         self.devices = devices
@@ -180,7 +181,7 @@ class RouteTable:
                 self.refused[prefix] = f"the kernel refuses it: {error.strerror}"
                 self._open.add(prefix)
             else:
-                self._know(True, route)
+                self._know(route, is_there=True)
 
     async def _remove(self, prefixes: Iterable[Cidr]) -> None:
         """The shortest prefixes go first, for the same reason."""
@@ -192,7 +193,7 @@ class RouteTable:
 
     def _delete(self, route: Route) -> None:
         delete_route(self._netlink, route)
-        self._know(False, route)
+        self._know(route, is_there=False)
 
 
 def _is_within(prefix: Cidr, ranges: Iterable[Cidr]) -> bool:

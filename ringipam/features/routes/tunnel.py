@@ -168,7 +168,8 @@ class TunnelKeeper:
             self._new_places.set()
 
     async def _tell(self, wanted: WantedTunnels) -> None:
-        interface, silent = self.interface, self._health().silent()
+        interface = self.interface
+        silent = self._health().silent()
         told = Tunnel()
         if wanted.switch:
             is_testing = wanted.state == "trying" and not interface.problem
@@ -182,10 +183,10 @@ class TunnelKeeper:
                 silent=tuple(host.name for host in silent[:SILENT_MAX]) if is_testing else (),
             )
         has_older = any(host.is_reachable and host.tunnel is None for host in wanted.hosts)
-        again = has_older and any(host.tunnel for host in silent) and now_s() > self._told_s + GRACE_S
-        if again:
+        must_repeat = has_older and any(host.tunnel for host in silent) and now_s() > self._told_s + GRACE_S
+        if must_repeat:
             self._told_s = now_s()
-        await self._host.node.ask(TellTunnel(told, again))
+        await self._host.node.ask(TellTunnel(told, must_repeat))
 
     # ── for the operator ─────────────────────────────────────────────────────────────────────────
 

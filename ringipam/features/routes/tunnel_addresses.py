@@ -53,7 +53,9 @@ class OwnAddresses:
         for lease in leases:
             if lease not in kept.values():
                 await self._asker.ask(ReleaseTunnelAddress(lease.lease))
-        for family in sorted({whole.family for whole, _ in places if device} - kept.keys()):
+        if not device:
+            return
+        for family in sorted({whole.family for whole, _ in places} - kept.keys()):
             lease = await self._lease([place for place in places if place[0].family == family][:PLACES_MAX])
             self._put(device, [*self.present, lease.at])
 

@@ -83,7 +83,8 @@ def _clock_ahead_s(address: int, wall_s: Callable[[], float]) -> float | None:
     """Ask the other host's kernel for its time of day. IPv6 has no such message."""
     if family_of(address) != 4:
         return None
-    identifier, end_s = int.from_bytes(os.urandom(2)), time.monotonic() + CLOCK_WAIT_S
+    identifier = int.from_bytes(os.urandom(2))
+    end_s = time.monotonic() + CLOCK_WAIT_S
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP) as opened:
         opened.connect((address_text(address), 0))
         opened.send(icmp_packet(TIMESTAMP, identifier, 1, bytes(12)))

@@ -98,7 +98,10 @@ class Connections:
             self._page()
 
     def _wants(self, is_given: bool, question: str, *, default: bool = False) -> bool:
-        return is_given or (self._dialogue.can_ask and self._dialogue.agrees(question, default=default))
+        return is_given or self._agrees(question, default=default)
+
+    def _agrees(self, question: str, *, default: bool) -> bool:
+        return self._dialogue.can_ask and self._dialogue.agrees(question, default=default)
 
     def _write_settings(self, path: Path, settings: Mapping[str, object]) -> None:
         self._record.restart_is_due = True
@@ -146,7 +149,8 @@ class Connections:
 
     def _reads_docker_api(self, question: str) -> bool:
         """Whether the daemon is to read the API. Adds the step that lets it. Without a question, it asks nothing."""
-        is_given, group = self._options.read_docker_api, _docker_group()
+        is_given = self._options.read_docker_api
+        group = _docker_group()
         if "docker_api" in self._own or group is None:
             if is_given:
                 why = f"{CONFIG} sets docker_api" if group else "no group may use Docker's socket"
@@ -154,8 +158,8 @@ class Connections:
             return False
         if service.USER in group.gr_mem and not _says_no_api():
             return True
-        default = self._has_chosen_dns and not self._has_declined_api
-        if not (is_given or (question and self._wants(False, question, default=default))):
+        is_suggested = self._has_chosen_dns and not self._has_declined_api
+        if not (is_given or (question and self._agrees(question, default=is_suggested))):
             self._has_declined_api = bool(question)
             return False
         if service.USER not in group.gr_mem:
@@ -172,15 +176,14 @@ class Connections:
     # ── Podman ───────────────────────────────────────────────────────────────────────────────────
 
     def _podman_api(self, *, has_dns: bool) -> None:
-        is_given, podman = self._options.read_podman_api, find_program("podman")
+        is_given = self._options.read_podman_api
+        podman = find_program("podman")
         if PODMAN_SETTINGS.exists():
             self.connected.append("podman-api")
         elif podman is None or (why := self._against_podman_api()):
             if is_given:
                 raise RequestError(f"{why if podman else 'Podman is not installed'}: leave out --read-podman-api")
-        elif is_given or (
-            has_dns and self._wants(False, NAMES_QUESTION.format("Podman"), default=self._has_chosen_dns)
-        ):
+        elif is_given or (has_dns and self._agrees(NAMES_QUESTION.format("Podman"), default=self._has_chosen_dns)):
             self.change_the_daemon = True
             write = partial(self._write_settings, PODMAN_SETTINGS, {"watch": [str(podman_api.SOCKET)]})
             self.before_the_start += podman_api.granting(self._record, podman), Step(f"write {PODMAN_SETTINGS}", write)
@@ -203,7 +206,7 @@ class Connections:
         if CONFLIST not in networks:
             question = f"{runtime} has no network yet. Install the CNI plugin of ringipam, and a network"
             is_offered = runtime is not None and not networks
-            if not (self._options.cni or (is_offered and self._wants(False, question, default=is_likely))):
+            if not (self._options.cni or (is_offered and self._agrees(question, default=is_likely))):
                 return
             self.after_the_start.append(Step("connect CNI: run `ringipam cni install`", self._install_cni))
         self.connected.append("cni")

@@ -36,7 +36,8 @@ class Answer(NamedTuple):
 
 def ask(endpoint: str, contexts: Contexts) -> Answer:
     """Return the greeting of a host, or why there is none."""
-    if (answer := _ask(endpoint, contexts)).is_foreign:  # a daemon that stops looks the same, once
+    answer = _ask(endpoint, contexts)
+    if answer.is_foreign:  # a daemon that stops looks the same, once
         time.sleep(AGAIN_S)
         return _ask(endpoint, contexts)
     return answer
@@ -57,7 +58,8 @@ def _ask(endpoint: str, contexts: Contexts) -> Answer:
         with connection, contexts[1].wrap_socket(connection) as secured:
             is_trusted = True
             secured.sendall(KNOCK)
-            if isinstance(message := _receive(secured), Hello):
+            message = _receive(secured)
+            if isinstance(message, Hello):
                 return Answer(endpoint, message)
     except TimeoutError:
         return Answer(endpoint, problem="it accepts the connection, but does not answer")

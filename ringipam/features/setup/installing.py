@@ -267,7 +267,8 @@ class _Setup:
         if self._wants_tunnels:  # release 0.4 refuses the setting, also as `false`
             settings["tunnels"] = True
         text = (HEADER + tomli_w.dumps(settings | self._given)).encode()
-        self._record.config_sha256, self._record.has_settings = digest(text), bool(self._given)
+        self._record.config_sha256 = digest(text)
+        self._record.has_settings = bool(self._given)
         self._steps.append(self._record.making("config", f"write {CONFIG}", partial(replace_file, CONFIG, text, 0o644)))
         return config, role, survey
 

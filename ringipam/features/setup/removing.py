@@ -48,14 +48,16 @@ def uninstall(options: Namespace) -> None:
     with alone_as_root("uninstall"):
         if not options.dry_run:
             require_yes(options, "uninstall this host")
-        dialogue, record = Dialogue(options), Record.read()
+        dialogue = Dialogue(options)
+        record = Record.read()
         steps: list[Step] = []
         kept: list[Path] = []
         if record != Record():
             is_edited = CONFIG.exists() and digest(CONFIG.read_bytes()) != record.config_sha256
-            stays = is_edited or (record.has_settings and not options.delete_data)
-            kept += [path for path in (CONFIG, PASSWORD) if path.exists() and stays]
-            if PASSWORD.exists() and "password" not in record.made and not stays:
+            keeps_config = is_edited or (record.has_settings and not options.delete_data)
+            if keeps_config:
+                kept += [path for path in (CONFIG, PASSWORD) if path.exists()]
+            elif PASSWORD.exists() and "password" not in record.made:
                 kept.append(PASSWORD)
             if SYSTEM_DATA.exists() and not options.delete_data:
                 kept.append(SYSTEM_DATA)
@@ -63,8 +65,8 @@ def uninstall(options: Namespace) -> None:
             obstacles = Obstacles()
             obstacles.look_for_blocks(leases)
             steps = [*_departure(options, dialogue, obstacles)]
-            leaves = any(step.text == LEAVE for step in steps)
-            remaining = [] if leaves or options.drop_leases else leases
+            is_leaving = any(step.text == LEAVE for step in steps)
+            remaining = [] if is_leaving or options.drop_leases else leases
             steps += podman_api.closing(record)
             steps += [*disconnections(record, dialogue, remaining, kept), *routers.resets(record, dialogue)]
             steps += [*tunnels.resets(), *_removals(record, kept)]

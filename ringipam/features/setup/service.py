@@ -195,7 +195,8 @@ def _data_is_free() -> bool:
 def _is_locked(path: Path) -> bool:
     try:
         with ExitStack() as opened:
-            opened.callback(os.close, lock := os.open(path, os.O_RDONLY))
+            lock = os.open(path, os.O_RDONLY)
+            opened.callback(os.close, lock)
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return True

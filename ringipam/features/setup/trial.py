@@ -22,7 +22,8 @@ DELETE = f"flock {SYSTEM_DATA / LOCK} rm -r {SYSTEM_DATA}"
 def for_a_daemon() -> str:
     """Return a sentence for an error, or "" if the daemon that runs has other hosts in its ring."""
     with suppress(RingIpamError), Client(SYSTEM_SOCKET) as daemon:
-        process, peers = service.daemon_process(), daemon.peers()["peers"]
+        process = service.daemon_process()
+        peers = daemon.peers()["peers"]
         if process and (SYSTEM_DATA / DATABASE).exists() and all(peer["state"] in GONE for peer in peers):
             return _advice(f"{_disconnection()}kill {process} && {DELETE}")
     return ""

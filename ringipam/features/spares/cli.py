@@ -60,7 +60,7 @@ def _use(options: Namespace) -> None:
     has_changed = watching(options, marks)
     daemon.use(options.address, not options.off)
     kept = "is kept only while a process uses it" if options.off else "stays on this host"
-    print_change(options, {}, has_changed(), f"{options.address} {kept}")
+    print_change(options, {}, f"{options.address} {kept}", changed=has_changed())
 
 
 def _responder(options: Namespace) -> None:

@@ -192,7 +192,8 @@ class SpareKeeper:
         if self._plan.take():
             self._told = None
         if (there := self._host.table.read()) is not self._present:
-            self._present, self._networks = there, networks(there)
+            self._networks = networks(there)
+            self._present = there
             self._there = {present.interface for present in self._present if present.tag == kernel.SPARE}
         self._announcements.check_links()
         now = trio.current_time()

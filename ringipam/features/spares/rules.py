@@ -145,11 +145,12 @@ class Spares(Part):
         if verb.used is None and self._is_starting() and self._rules.may_get_back(verb.configured):
             raise NotReadyError("this host may have lost leases of its spare addresses, and waits for them")
         self._note_new_ids()
-        able = self.members.me.standing is Standing.MEMBER and not self.history.fenced
+        can_keep = self.members.me.standing is Standing.MEMBER and not self.history.fenced
+        pools = self.pools.all if can_keep else {}
         self._kept = {
             name: (pool, pool.subnet.range)
-            for name, pool in self.pools.all.items()
-            if able and pool.standby and pool.admits(self.settings.tags)
+            for name, pool in pools.items()
+            if pool.standby and pool.admits(self.settings.tags)
         }
         self._used = {
             lease.lease for lease in self._all() if lease.at in (verb.used or ()) or lease.lease in self._used
@@ -188,7 +189,8 @@ class Spares(Part):
 
     def _note_service(self, lease: Lease, seen: KeepSpares) -> Lease:
         if self._rules.begins_to_serve(lease, seen.configured, seen.used or ()):
-            self.table.relabel(lease := lease.changed({SERVED_BY: self.me}))
+            lease = lease.changed({SERVED_BY: self.me})
+            self.table.relabel(lease)
         return lease
 
     def _advance(self, lease: Lease, seen: KeepSpares) -> None:
@@ -257,7 +259,8 @@ class Spares(Part):
             taken, number = {lease.id for lease in leases}, 0
             while ready < pool.standby:
                 number += 1
-                self._ids.add(holder := spare_id(name, number))
+                holder = spare_id(name, number)
+                self._ids.add(holder)
                 if holder not in taken and not self.displaced.of(holder):
                     ready += 1
                     wanted.append((holder, name, pool.block))
@@ -273,7 +276,8 @@ class Spares(Part):
 
     def _age_s(self, lease: Lease) -> float:
         """Return for how long an address has been in its state. With a date in the future, that is since the start."""
-        now_s, since_s = self.effects.now / 1000, lease.state_since.timestamp()
+        now_s = self.effects.now / 1000
+        since_s = lease.state_since.timestamp()
         if since_s > self.effects.date().timestamp() and since_s > now_s:
             return now_s - self._began_s
         return max(0.0, now_s - since_s)

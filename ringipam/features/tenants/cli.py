@@ -89,11 +89,11 @@ def _add(options: Namespace) -> None:
             text = f"the token {name} exists with the role {namesakes[0]['role']}: revoke it, or choose another name"
             raise InUseError(text)
         warn(f"already done: the token {name} exists, with the id {same[0]['id']}")
-        print_change(options, same[0], False)
+        print_change(options, same[0], changed=False)
         return
     made = daemon.add_token(options.name, options.role, options.tenant, options.expires)
     others = [token["id"] for token in namesakes]
-    print_change(options, {**made, "same_name": others}, True, made["token"])
+    print_change(options, {**made, "same_name": others}, made["token"], changed=True)
     if others:
         warn(f"this is a further token called {name}, beside {', '.join(others)}: --if-needed would have made none")
     if not options.json:
@@ -122,7 +122,7 @@ def _revoke(options: Namespace) -> None:
     token_id = _id_meant(daemon, typed(options.token), confirmed=options.if_needed)
     has_changed = watching(options, lambda: any(token["id"] == token_id for token in daemon.tokens()["tokens"]))
     revoked = daemon.revoke_token(token_id)
-    print_change(options, revoked, has_changed(), f"the token {revoked['id']} is revoked on all hosts")
+    print_change(options, revoked, f"the token {revoked['id']} is revoked on all hosts", changed=has_changed())
 
 
 def _id_meant(daemon: Client, text: str, *, confirmed: bool) -> str:

@@ -187,14 +187,16 @@ class TenantAsker:
             verb.id, verb.subnet, verb.timeout_ms, verb.class_, verb.labels, pool=verb.pool
         ):
             raise ForbiddenError(NOT_LISTED)
-        holder, pools = self._tenant.holder(verb.id), self._tenant.pools_for(verb.subnet, verb.pool)
+        holder = self._tenant.holder(verb.id)
+        pools = self._tenant.pools_for(verb.subnet, verb.pool)
         labels = _checked(verb.labels)
         return Allocate(
             holder, verb.subnet, verb.timeout_ms, STATIC, labels, pool=pools[0], next_pools=tuple(pools[1:])
         )
 
     def _block(self, verb: AllocateBlock) -> AllocateBlock:
-        holder, pools = self._tenant.holder(verb.id), self._tenant.pools_for(verb.subnet, verb.pool)
+        holder = self._tenant.holder(verb.id)
+        pools = self._tenant.pools_for(verb.subnet, verb.pool)
         subnets = {name: verb.subnet or self._tenant.pools[name].subnet for name in pools}
         pools = [name for name, subnet in subnets.items() if subnet.prefix_len <= verb.prefix_len <= subnet.bits - 2]
         if not pools:

@@ -66,7 +66,8 @@ def _finder(node: Node) -> Callable[[bytes], Caller | None]:
 async def _add_token(node: Node, wanted: AddToken) -> NewTokenReport:
     if wanted.tenant is None:  # a plan with a tenant has a ring already
         await node.ask(Prime(PRIME_MS))
-    token_id, secret = secrets.token_hex(ID_BYTES), secrets.token_bytes(SECRET_BYTES)
+    token_id = secrets.token_hex(ID_BYTES)
+    secret = secrets.token_bytes(SECRET_BYTES)
     stored = await answer_to(node, StoreToken(wanted, token_id, digest(secret)))
     return NewTokenReport(**asdict(stored), token=token_text(token_id, secret))
 

@@ -98,7 +98,8 @@ class LogFiles:
         retention.delete_old(((file.day, file.path) for file in reversed(files)), datetime.now(UTC))
         path = self._directory / f"{number:06}-{self._day}.jsonl"
         path.touch(0o600)
-        self._file, self._size = File(number, self._day, path), 0
+        self._file = File(number, self._day, path)
+        self._size = 0
         return self._file
 
     def _files(self) -> list[File]:
@@ -130,8 +131,8 @@ class LogFiles:
                 lines.append(line)
                 size += len(line)
                 if len(lines) >= PAGE_LINES or size >= PAGE_SIZE:
-                    return Page(lines, end, True)
-        return Page(lines, end, False)
+                    return Page(lines, end, is_full=True)
+        return Page(lines, end, is_full=False)
 
     def _lines(self, after: Position, first_day: str) -> Iterator[tuple[bytes, Position]]:
         """Yield each whole line with the position behind it."""

@@ -27,7 +27,8 @@ def check_duration(seconds: float) -> float:
 
 
 def _check_id(text: str) -> str:
-    if not re.fullmatch(ID, token_id := typed(text)):
+    token_id = typed(text)
+    if not re.fullmatch(ID, token_id):
         shown = without_secrets(token_id)[:40]
         raise RequestError(f"the id of a token has 12 hexadecimal digits, not {shown!r}: see `ringipam token list`")
     return token_id

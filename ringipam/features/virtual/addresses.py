@@ -74,8 +74,8 @@ class VirtualAddresses(LastingHooks):
         unleased = []
         for address, length, _ in group.placed:
             lease = self.register.at(address)
-            fits = lease is not None and lease.id == group_id(name) and not self.labels(lease)
-            if self.ranges.of(address) is not None and not fits:
+            is_leased = lease is not None and lease.id == group_id(name) and not self.labels(lease)
+            if self.ranges.of(address) is not None and not is_leased:
                 unleased.append((address, length))
         return unleased
 
@@ -95,7 +95,7 @@ class VirtualAddresses(LastingHooks):
 
     def enter(self) -> None:
         if not self.rules.is_introduced:
-            self.effects.put(keys.INTRODUCED, False)  # in the record in which it gets its ring
+            self.effects.put(keys.INTRODUCED, value=False)  # in the record in which it gets its ring
 
     def start(self) -> None:
         self.timers.new(partial(self.answer, frozenset())).at(self.rules.known_ms)
@@ -105,7 +105,8 @@ class VirtualAddresses(LastingHooks):
         if reason := self.rules.why_not_confirming(leases):
             on_result(reason)
             return
-        self._waits.append(wait := _Wait(frozenset(lease.at for lease in leases), on_result))
+        wait = _Wait(frozenset(lease.at for lease in leases), on_result)
+        self._waits.append(wait)
         wait.timer = self.timers.new(partial(self._end, wait, "still has it up")).after(WAIT_MS)
         self.answer(frozenset())
 

@@ -92,7 +92,7 @@ def _move(options: Namespace) -> None:
     has_changed = watching(options, look)
     daemon.move(options.group, options.host)
     where = f"moves to {options.host}" if options.host else "goes where it belongs"
-    print_change(options, {}, has_changed(), f"{options.group} {where}")
+    print_change(options, {}, f"{options.group} {where}", changed=has_changed())
 
 
 def _drain(options: Namespace) -> None:
@@ -107,7 +107,7 @@ def _drain(options: Namespace) -> None:
     leave = "no virtual address is left on this host"
     if report["nowhere"]:
         leave = f"down now, as no other host can take over: {', '.join(report['nowhere'])} (`ringipam drain --off`)"
-    print_change(options, report, has_changed(), "virtual addresses may come back" if options.off else leave)
+    print_change(options, report, "virtual addresses may come back" if options.off else leave, changed=has_changed())
 
 
 def _wait_until_moved(daemon: Client, here: str, mine: Collection[str], nowhere: Collection[str]) -> None:

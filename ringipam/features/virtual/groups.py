@@ -135,7 +135,8 @@ class Groups(Part):
         if not self.members.heard_ms:
             self._offline_ms |= dict.fromkeys(verb.unfit, self.effects.now)
         barred = self._virtual.barred()
-        self._unfit, self._unfit_why = tuple(sorted({*verb.unfit, *barred})), {**verb.why, **barred}
+        self._unfit = tuple(sorted({*verb.unfit, *barred}))
+        self._unfit_why = {**verb.why, **barred}
         self._note_changes()
         self._give_up()
         now = self.effects.now
@@ -235,7 +236,9 @@ class Groups(Part):
         for voter in voters.members:
             if voter != self.me:
                 self.effects.send_passing(voter, beat)
-            elif isinstance(answer := self._supporter.answer(voter, beat), Support):
+                continue
+            answer = self._supporter.answer(voter, beat)
+            if isinstance(answer, Support):
                 self._supported(voter, answer)
 
     def _contested(self, name: str) -> list[int]:
@@ -284,7 +287,8 @@ class Groups(Part):
     # ── who has which group ──────────────────────────────────────────────────────────────────────
 
     def _decide(self, name: str, group: Group) -> None:
-        bid, now = self._bids.get(name), self.effects.now
+        bid = self._bids.get(name)
+        now = self.effects.now
         if bid is None or not bid.has_it:
             self._better.pop(name, None)
         if bid is None:
@@ -300,8 +304,8 @@ class Groups(Part):
         elif not bid.has_it:
             able, majority = self._voters.majority_of(self._voters.current)
             end_ms = max(bid.since_ms + TRY_MS, self._voters.silent_until_ms + LATE_MS)
-            hopeless = len(able) - len(bid.refusing) < majority or now >= end_ms
-            if (self._holder(name) or (hopeless and self._is_down(group))) and not self._is_invited(name):
+            is_hopeless = len(able) - len(bid.refusing) < majority or now >= end_ms
+            if (self._holder(name) or (is_hopeless and self._is_down(group))) and not self._is_invited(name):
                 del self._bids[name]
                 # After the loss of a host, its support ends before that.
                 free_ms = max(bid.refusing.values(), default=NEVER) + SOON_MS
@@ -317,11 +321,12 @@ class Groups(Part):
             return True
         if group.mode == AVAILABLE:
             since_ms = self._offline_ms.get(name, self._begun_ms)
-            young = self.effects.now < since_ms + MATURE_MS and len(self.members) > 1  # it learns the plan and holder
-            waits = young and self._is_down(group)
+            # A young host still learns the plan and the holder.
+            is_young = self.effects.now < since_ms + MATURE_MS and len(self.members) > 1
+            must_wait = is_young and self._is_down(group)
         else:  # after a restart of all hosts no voter answers yet, and an attempt in vain costs time
-            waits = self.effects.now < self._voters.silent_until_ms and self._is_down(group)
-        return not waits and not self._holder(name) and self.best(name, group) == self.me
+            must_wait = self.effects.now < self._voters.silent_until_ms and self._is_down(group)
+        return not must_wait and not self._holder(name) and self.best(name, group) == self.me
 
     def has(self, name: str) -> bool:
         """Whether this host has a group."""
@@ -399,8 +404,8 @@ class Groups(Part):
 
     def _could_have(self, peer: str, name: str, group: Group) -> bool:
         member = self.members.get(peer)
-        able = member is not None and member.serving is not None and name not in member.serving.unfit
-        return able and group.admits(self.members.tags(peer)) and not self.drained(peer)
+        is_fit = member is not None and member.serving is not None and name not in member.serving.unfit
+        return is_fit and group.admits(self.members.tags(peer)) and not self.drained(peer)
 
     def _can_have(self, name: str, group: Group) -> bool:
         """Whether this host can have a group now."""
@@ -477,12 +482,12 @@ class Groups(Part):
 
     def _publish(self) -> None:
         holds = tuple(sorted(name for name, bid in self._bids.items() if bid.has_it))
-        able = not self.history.fenced and self.members.me.standing is Standing.MEMBER
+        can_serve = not self.history.fenced and self.members.me.standing is Standing.MEMBER
         why = self.members.me.serving.why if self.members.me.serving is not None else ()
         if {text.partition(": ")[0] for text in why} != self._unfit_why.keys() or self.effects.now >= self._why_ms:
             self._why_ms = self.effects.now + MATURE_MS
             why = tuple(f"{name}: {reason}" for name, reason in sorted(self._unfit_why.items()))
-        serving = Serving(holds, self._unfit if able else tuple(sorted(self._settings)), why)
+        serving = Serving(holds, self._unfit if can_serve else tuple(sorted(self._settings)), why)
         if serving != self.members.me.serving and self.effects.now < self._kept_ms + KEPT_MS:
             self.members.spread((), (self.members.publish(serving=serving),), self.me)
 

@@ -65,9 +65,9 @@ class Modes(GroupPlans):
         if not growing:
             return
         others = self.members.others()
-        able = self.members.me.standing is Standing.MEMBER and not self.history.on_hold
-        able &= all(map(self.members.stays, others))  # a leaving owner cannot change a lease
-        if not able or not self._has_three_hosts or self.me > min(others):
+        can_change = self.members.me.standing is Standing.MEMBER and not self.history.on_hold
+        can_change &= all(map(self.members.stays, others))  # a leaving owner cannot change a lease
+        if not can_change or not self._has_three_hosts or self.me > min(others):
             return
         has_voters = len(self._voters.current.members) >= 3  # else the loss of one host takes the group down
         if has_voters and all(self.members.alive_ms(peer, self.effects.now) >= STEADY_MS for peer in others):
@@ -139,7 +139,8 @@ class Modes(GroupPlans):
             if group == self.shared.plan.group.get(name):
                 continue
             for address, *_ in group.placed:
-                lease, owner = self.register.at(address), self.possession.ring.at(address).owner
+                lease = self.register.at(address)
+                owner = self.possession.ring.at(address).owner
                 if lease is not None and lease.class_ == GROUP and (why := self._obstacle(owner, lease, name, group)):
                     raise NotReadyError(f"group {name}: {name_of(owner)} owns {lease.address} and {why}")
 

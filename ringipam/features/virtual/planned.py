@@ -11,7 +11,7 @@ from ringipam.model.plan import GROUP_PREFIX, read_documents
 class PlannedGroups(Part):
     def __init__(self, state: State) -> None:
         super().__init__(state)
-        self._answer = GroupsOfPlan(b"", {})
+        self._answer = GroupsOfPlan(version=b"", groups={})
 
     def verbs(self) -> Verbs:
         return {ReadGroups: self._read}

@@ -52,8 +52,10 @@ class GroupReports(Part):
 
     def _drain(self, request: int, verb: Drain) -> None:
         self.shared.change({f"{DRAINED}{self.settings.name}": "1" if verb.on else ""})
-        mine = filter(self._groups.has, self.shared.plan.group)
-        alone = [name for name in mine if verb.on and not self._groups.best(name, self.shared.plan.group[name])]
+        alone = []
+        if verb.on:
+            mine = filter(self._groups.has, self.shared.plan.group)
+            alone = [name for name in mine if not self._groups.best(name, self.shared.plan.group[name])]
         self.effects.reply(request, DrainedReport(alone))
 
     def _show(self, request: int, _: ShowGroups) -> None:

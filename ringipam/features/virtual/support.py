@@ -54,17 +54,18 @@ class Supporter(Part):
         refused, left_ms = [], 0
         for address in beat.addresses:
             known = self._supported.get(address)
-            others = known is not None and known.peer != sender and known.until_ms > now
+            supports_another = known is not None and known.peer != sender and known.until_ms > now
             is_new = known is None or known.until_ms <= now
             is_doubtful = has_other_groups and is_new and may_have_left_group(self, address, sender)
-            if others or is_doubtful or (known is None and len(self._supported) > ADDRESSES_MAX):
+            if supports_another or is_doubtful or (known is None and len(self._supported) > ADDRESSES_MAX):
                 refused.append(address)
                 if known is not None:
                     left_ms = max(left_ms, known.until_ms - now)
                 continue
             latest, until_ms = beat.number, now + beat.support_ms
             if known is not None and known.peer == sender:  # an earlier beat may have asked for longer support
-                latest, until_ms = max(latest, known.beat), max(until_ms, known.until_ms)
+                latest = max(latest, known.beat)
+                until_ms = max(until_ms, known.until_ms)
             self._supported[address] = _Supported(sender, latest, until_ms)
         return Support(beat.number, beat.voters, tuple(sorted(refused)), left_ms)
 

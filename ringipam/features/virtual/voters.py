@@ -171,9 +171,9 @@ class Voters(Part):
         again, although the next one counts.
         """
         self._note_stored()
-        ready = self.may_answer() and self.effects.now >= self._learnt_ms + SUPPORT_MS
-        ready = ready and self._is_stored(message.voters)
-        if message.voters != self.current.number or self.me not in self.current.members or not ready:
+        is_ready = self.may_answer() and self.effects.now >= self._learnt_ms + SUPPORT_MS
+        is_ready = is_ready and self._is_stored(message.voters)
+        if message.voters != self.current.number or self.me not in self.current.members or not is_ready:
             return
         _, promised, voted, members = self._vote if self._vote[0] == message.voters else NO_VOTE
         if message.ballot >= promised and message.ballot.round < COUNTER_MAX:

@@ -59,8 +59,8 @@ MUTANTS = (
         6,
         Edit(
             Supporter.answer,
-            "others = known is not None and known.peer != sender and known.until_ms > now",
-            "others = False",
+            "supports_another = known is not None and known.peer != sender and known.until_ms > now",
+            "supports_another = False",
         ),
     ),
     _explored(
@@ -165,7 +165,7 @@ MUTANTS = (
             "message.voters != self.current.number or self.me not in self.current.members",
             "message.voters < self.current.number",
         ),
-        Edit(Voters._asked, "ready = ready and self._is_stored(message.voters)", "pass"),
+        Edit(Voters._asked, "is_ready = is_ready and self._is_stored(message.voters)", "pass"),
     ),
     _explored(
         "V4",
@@ -232,7 +232,7 @@ TESTED = (
         "S40",
         "supports-a-former-address",
         "A host that has missed the deletion of a group gets support for its address outside the ranges.",
-        Edit(Supporter.answer, "others or is_doubtful", "others"),
+        Edit(Supporter.answer, "supports_another or is_doubtful", "supports_another"),
     ),
     caught_by_tests(
         "V2",

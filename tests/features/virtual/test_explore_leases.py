@@ -36,7 +36,9 @@ def test_nothing_is_broken_a_few_steps_into_any_world(world: LeaseWorld) -> None
 def test_a_voter_that_was_told_of_a_set_may_forget_it() -> None:
     assert explore(LEASES["voters-told"]).violation is None
 
-    votes_for_what_it_may_forget = Edit(Voters._asked, "ready = ready and self._is_stored(message.voters)", "pass")
+    votes_for_what_it_may_forget = Edit(
+        Voters._asked, "is_ready = is_ready and self._is_stored(message.voters)", "pass"
+    )
     with edited([votes_for_what_it_may_forget]):
         result = explore(LEASES["voters-told"], turns="abb00bbc00c1122")  # `Result.turns` of the whole search
     assert result.violation == "the address is up on h1 and h2"

@@ -109,7 +109,7 @@ def _parse(text: str, name: str, syntax: Syntax) -> Statement:
         line += token.count("\n")
         if count > STATEMENTS_MAX:
             raise TooLargeError(f"{name} has more than {STATEMENTS_MAX:,} statements: split it")
-    if open_[1:]:
+    if len(open_) > 1:
         raise RequestError(f"{open_[-1].place}: its {{ is not closed")
     return open_[0]
 

@@ -111,7 +111,8 @@ class _Recogniser:
 
     def _role_of(self, at: int) -> str:
         """Return the role that a title tells and the cells do not contradict."""
-        cells, meanings = self._values[at], meanings_of(self._titles[at])
+        cells = self._values[at]
+        meanings = meanings_of(self._titles[at])
         possible = list(meanings)
         if self._keys[at] not in meanings.values() and _most(kind.is_address, cells):
             possible = [role for role in possible if role in OF_ADDRESSES]  # "Hostname / IP"
@@ -192,7 +193,7 @@ class _Recogniser:
         if not hosts or self._roles["mac"] or not self._has_a_subnet_in_each_row(prefixes, hosts[0]):
             return hosts
         hosts = [at for at in hosts if not BOUND.search(self._keys[at])]
-        is_clear = self._table.data[1:] and (self._is_about_vlans() or self._roles.get("gateway"))
+        is_clear = len(self._table.data) > 1 and (self._is_about_vlans() or self._roles.get("gateway"))
         is_managed = any(re.search("mgmt|manag", self._keys[at]) or at < prefixes[0] for at in hosts)
         return [] if is_clear and not is_managed and not self._is_about_hosts() else hosts
 

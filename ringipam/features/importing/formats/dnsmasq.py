@@ -55,7 +55,7 @@ class _Reader:
             own, equals, value = fields[0].partition("=")
             if key == "ethers":
                 self._read_option(place, "dhcp-host", fields[0].split(), comment)
-            elif key or (not equals and fields[1:]):  # a file of `dhcp-hostsfile` can be imported by itself
+            elif key or (not equals and len(fields) > 1):  # a file of `dhcp-hostsfile` can be imported by itself
                 self._read_option(place, key or "dhcp-host", fields, comment)
             else:
                 self._read_option(place, own.strip(), [value.strip(), *fields[1:]], comment)
@@ -99,7 +99,8 @@ def _lines(text: str, name: str, found: Found) -> Iterator[tuple[str, list[str],
             else:
                 fields[-1] += piece[0]
         else:
-            if any(fields := [field.strip() for field in fields]):
+            fields = [field.strip() for field in fields]
+            if any(fields):
                 yield f"{name}:{number}", fields, comment
 
 
@@ -161,9 +162,9 @@ def _read_host(place: str, fields: list[str], comment: str, found: Found) -> Non
     if not texts or "ignore" in names:
         found.note(place, "the entry has no fixed address")
         return
-    if macs[1:] or any("*" in mac for mac in macs):
+    if len(macs) > 1 or any("*" in mac for mac in macs):
         raise RequestError(f"several interfaces share {texts[0]}, and a machine's address is for one")
-    if names[1:]:
+    if len(names) > 1:
         raise RequestError(f"only one of these can be the name: {', '.join(names)}")
     for address in list(map(parse_address, texts)):
         found.add(Entry(place, address, None, "".join(names), next(map(check_mac, macs), ""), comment))

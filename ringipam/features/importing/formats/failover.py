@@ -148,7 +148,7 @@ def _hook(whole: Statement, key: str, found: Found) -> str:
     if len({hook.word(1) for hook in whole.all(key)}) > 1:
         raise RequestError(f"a group has one hook for {key}: join the commands of its instances in one script")
     for hook in whole.all(key):
-        if hook.words[2:]:
+        if len(hook.words) > 2:
             found.note(hook.place, f"{' '.join(hook.words[2:])!r} is not taken over: hooks run as the daemon's user")
     return whole.value(key)
 
@@ -187,7 +187,7 @@ def _check(whole: Statement, top: Statement, commands: dict[str, str], found: Fo
             found.note(setting.place, f"{setting.word(0)} is not taken over")
     if script.value("weight") not in ("", "0") or "weight" in line.words:
         found.note(script.place, "weight is not taken over: a host that fails the check hands the group over")
-    _, first, *rest = next(setting for setting in script.all("script") if setting.words[1:]).words
+    _, first, *rest = next(setting for setting in script.all("script") if len(setting.words) > 1).words
     commands[as_name(name)] = " ".join([first, *(shlex.quote(word) if " " in word else word for word in rest)])
     check: dict[str, Any] = {"command": as_name(name), "rise": 1, "fall": 1}  # keepalived's defaults
     for key, ours in CHECK.items():

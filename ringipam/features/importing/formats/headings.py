@@ -55,7 +55,9 @@ class Headings:
         label, colon, value = text.partition(": ")
         is_labelled = bool(colon) and role_of(label) == "prefix"
         with suppress(RequestError):
-            if (match := CIDR.search(text)) and is_network(*(named := parse_interface(match[0].replace(" ", "")))):
+            match = CIDR.search(text)
+            named = parse_interface(match[0].replace(" ", "")) if match else None
+            if match and named and is_network(*named):
                 before = text[: match.start()]
                 after = text[match.end() :]
                 if is_labelled:

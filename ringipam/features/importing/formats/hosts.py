@@ -43,7 +43,7 @@ def read_lines(text: str, name: str, seen: set[int], found: Found) -> str:
         before = len(found.entries)
         words = content.split()
         found.attempt(place, _read_line, place, words, comment, seen, found)
-        if not aliased and words[2:] and len(found.entries) > before:
+        if not aliased and len(words) > 2 and len(found.entries) > before:
             aliased = place
     return aliased
 
@@ -55,7 +55,7 @@ def _read_line(place: str, words: list[str], comment: str, seen: set[int], found
     if is_special:
         found.skip(place, "loopback, multicast and other special addresses are left out")
         return
-    if address in seen or words[2:]:
+    if address in seen or len(words) > 2:
         found.skip(place, FURTHER)
     if address not in seen:
         seen.add(address)

@@ -87,7 +87,7 @@ def read(text: str, name: str, found: Found, choices: Choices) -> None:
     except RecursionError:
         raise RequestError(f"{name} is nested too deeply for a configuration of Kea") from None
     if keys := list(reader.others):
-        more = f" and {len(keys) - KEYS_MAX:,} more" if keys[KEYS_MAX:] else ""
+        more = f" and {len(keys) - KEYS_MAX:,} more" if len(keys) > KEYS_MAX else ""
         found.note("", f"{name}: other settings are left out: {', '.join(keys[:KEYS_MAX])}{more}")
 
 

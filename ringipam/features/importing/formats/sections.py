@@ -102,7 +102,7 @@ def _begins_table(row: Row, below: list[Row], named: Collection[str]) -> bool:
         ADDRESS.search(lower[at]) or lower[at].lstrip("/").isdecimal()
         for _, lower in below
         for at in columns
-        if lower[at:]
+        if len(lower) > at
     )
 
 

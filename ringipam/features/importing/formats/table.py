@@ -96,7 +96,7 @@ class _Reader:
         ]
         if rest := [at for at in rest if at < len(self.table.titles) or not self.table.titles]:
             advice = "; --column name=COLUMN or note=COLUMN takes one over" if columns.roles["address"] else ""
-            which = "these columns are" if rest[1:] else "this column is"
+            which = "these columns are" if len(rest) > 1 else "this column is"
             yield f"{which} left out: {', '.join(map(title, rest))}{advice}"
 
     def _of_first_address(self) -> Iterator[str]:
@@ -149,7 +149,7 @@ class _Reader:
         texts = [text for cell in cells("address", row) for text in _several(cell)]
         names = cells("name", row)
         note = "; ".join(cells("note", row))
-        if names[1:]:
+        if len(names) > 1:
             found.skip(place, "only the first name of a row is taken over")
         name = "".join(names[:1])
         if UNKNOWN.fullmatch(name):
@@ -218,7 +218,8 @@ class _Reader:
         return self._choices.unnamed == "used"
 
     def _note_untitled(self, place: str, row: list[str]) -> None:
-        columns, count = self._columns, len(self.table.titles)
+        columns = self._columns
+        count = len(self.table.titles)
         if count and any(
             at not in columns.full_of_addresses and row[at] for at in columns.left_out if count <= at < len(row)
         ):
@@ -266,7 +267,7 @@ def _several(cell: str) -> list[str]:
     """Return the addresses of a cell, without remarks in parentheses. "DHCP" is none."""
     cell = without_remark(cell)
     parts = [part for part in re.split(r"[\s,;]+", cell) if part]
-    if parts[1:] and all(map(ADDRESS.match, parts)):
+    if len(parts) > 1 and all(map(ADDRESS.match, parts)):
         return parts
     return [] if is_word(cell) else [cell]
 
@@ -275,7 +276,7 @@ def _parse_range(text: str) -> tuple[int, int, int | None]:
     """Return the first and the last address of `10.0.0.5` or `10.0.0.100-199`, and the prefix length."""
     if match := RANGE.fullmatch(text):
         first, prefix_len = parse_host(f"{match[1]}{match[2]}{match[5] or ''}")
-        last = parse_address(f"{match[3] if match[3][1:] else match[1]}{match[4]}")
+        last = parse_address(f"{match[3] if len(match[3]) > 1 else match[1]}{match[4]}")
         return min(first, last), max(first, last), prefix_len
     address, prefix_len = parse_host(text)
     return address, address, prefix_len
