@@ -147,16 +147,16 @@ class Pair:
 
     def ask(self, verb: Verb) -> dict[int, list[int]]:
         """Send a request to the first peer. Returns the sizes of all resulting messages and rumours, by link."""
-        said = self._pump(self._step(0, Asked(1, verb)))
+        sizes_by_link = self._pump(self._step(0, Asked(1, verb)))
         while (due := self.peers[0].deadline) is not None and due <= NOW + SPREAD_MS:
             self.now = max(self.now, due)
             for link, sizes in self._pump(self._step(0, DeadlinePassed())).items():
-                said[link] += sizes
+                sizes_by_link[link] += sizes
         assert self.answered, "the request was granted"
-        return said
+        return sizes_by_link
 
     def _pump(self, waiting: list[tuple[int, Effect]]) -> dict[int, list[int]]:
-        said: dict[int, list[int]] = {SECOND: [], THIRD: []}
+        sizes_by_link: dict[int, list[int]] = {SECOND: [], THIRD: []}
         while waiting:
             sender, effect = waiting.pop(0)
             if isinstance(effect, Reply):
@@ -165,7 +165,7 @@ class Pair:
                 continue
             payload = encode(effect.message)
             if isinstance(effect.message, Envelope) and isinstance(effect.message.body, NEWS):
-                said[effect.link].append(len(payload))
+                sizes_by_link[effect.link].append(len(payload))
             if sender != 0:
                 receiver = 0
             elif effect.link == SECOND:
@@ -173,14 +173,24 @@ class Pair:
             else:
                 receiver = 2
             waiting += self._step(receiver, Received(effect.link, decode(payload)))
-        return said
+        return sizes_by_link
 
     def _step(self, index: int, event: Event) -> list[tuple[int, Effect]]:
         return [(index, effect) for effect in self.peers[index].step(event, self.now)]
 
     def tell(self, index: int, body: Body) -> None:
         """Let one of the two peers receive a message from a third one."""
-        third = Hello(PROTOCOL_MIN, PROTOCOL_MAX, owner(2), (IPRANGE,), CLUSTER, "host002:6783", 1, False, 1)
+        third = Hello(
+            protocol_min=PROTOCOL_MIN,
+            protocol_max=PROTOCOL_MAX,
+            peer=owner(2),
+            ranges=(IPRANGE,),
+            cluster=CLUSTER,
+            address="host002:6783",
+            incarnation=1,
+            observer=False,
+            boot=1,
+        )
         self._step(index, LinkUp(-1, "", "third"))
         self._step(index, Received(-1, third))
         self._step(index, Received(-1, Envelope(ring_id_of(CLUSTER), body)))
@@ -234,16 +244,16 @@ def grant(count: int) -> list[Exchange]:
     held = tokens(count, Rng(3))
     subnet = Cidr(IPRANGE.start + IPRANGE.size // 2, 24)
     held = {start: claim for start, claim in held.items() if start not in subnet.range}
-    after = max((start for start in held if start < subnet.start), default=IPRANGE.start)
+    enclosing_start = max((start for start in held if start < subnet.start), default=IPRANGE.start)
     held[subnet.start] = Claim(0, 1, owner(1), owner(1))
-    held[subnet.range.end] = held[after]
+    held[subnet.range.end] = held[enclosing_start]
     pair = Pair(*(stored(held) for _ in range(3)))
     pair.meet(SECOND, 1)
     pair.meet(THIRD, 2)
-    said = pair.ask(Allocate("c1", subnet, 30_000))
+    sizes_by_link = pair.ask(Allocate("c1", subnet, 30_000))
     return [
-        Exchange(f"a request and its grant, {count} tokens", len(said[SECOND]), sum(said[SECOND])),
-        Exchange(f"news of it to a third host, {count} tokens", len(said[THIRD]), sum(said[THIRD])),
+        Exchange(f"a request and its grant, {count} tokens", len(sizes_by_link[SECOND]), sum(sizes_by_link[SECOND])),
+        Exchange(f"news of it to a third host, {count} tokens", len(sizes_by_link[THIRD]), sum(sizes_by_link[THIRD])),
     ]
 
 
@@ -274,24 +284,24 @@ def timings() -> list[Timing]:
         news = [Segment(start, end, claim._replace(version=claim.version + 1)) for start, end, claim in chosen]
         return lambda: ring.join(news)
 
-    def two() -> Callable[[], object]:
+    def different_rings() -> Callable[[], object]:
         ring = Ring.from_tokens(ALL_ADDRESSES, held)
         return lambda: ring.join(other)
 
-    def every() -> Callable[[], object]:
+    def into_empty_ring() -> Callable[[], object]:
         ring = Ring(ALL_ADDRESSES)
         return lambda: ring.join(whole)
 
-    def again() -> Callable[[], object]:
+    def no_news() -> Callable[[], object]:
         ring = Ring.from_tokens(ALL_ADDRESSES, held)
         return lambda: ring.join(whole)
 
     return [
         timed(f"join one range into {TOKENS} tokens", partial(delta, 1)),
         timed(f"join {RANGES} ranges into {TOKENS} tokens", partial(delta, RANGES)),
-        timed(f"join two rings of {TOKENS} tokens, all different", two),
-        timed(f"join {TOKENS} segments into an empty ring", every),
-        timed(f"join {TOKENS} segments that are no news", again),
+        timed(f"join two rings of {TOKENS} tokens, all different", different_rings),
+        timed(f"join {TOKENS} segments into an empty ring", into_empty_ring),
+        timed(f"join {TOKENS} segments that are no news", no_news),
     ]
 
 
@@ -299,16 +309,20 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.gossip", description=__doc__)
     parser.add_argument("--json", action="store_true", help="print one JSON object instead of a table")
     options = parser.parse_args(arguments)
-    said, took = exchanges(), timings()
+    traffic = exchanges()
+    times = timings()
     if options.json:
-        figures = {"exchanges": [asdict(exchange) for exchange in said], "timings": [asdict(timing) for timing in took]}
+        figures = {
+            "exchanges": [asdict(exchange) for exchange in traffic],
+            "timings": [asdict(timing) for timing in times],
+        }
         print(json.dumps(figures))
         return
     print(f"{'until two peers agree':52} {'messages':>9} {'payload':>10}")
-    for exchange in said:
+    for exchange in traffic:
         print(f"{exchange.name:52} {exchange.messages:9} {exchange.payload_bytes:8} B")
     print(f"\n{'time':52} {'median':>20}")
-    for timing in took:
+    for timing in times:
         print(f"{timing.name:52} {timing.median_us:17} us")
 
 

@@ -102,7 +102,8 @@ def measure(directory: Path, options: argparse.Namespace) -> dict[str, float]:
             init = "--init", f"seed={','.join(names)}"
             daemons.append(stack.enter_context(process(directory / name, *ALONE, *init, *peers, iprange=RANGE)))
             wait_for(stack.enter_context(Client(directory / name / "s")))
-            peers += [listening(directory / name)] if names[1:] else []
+            if len(names) > 1:
+                peers.append(listening(directory / name))
         client = stack.enter_context(Client(socket))
         client.allocate("user:ready", "10.0.0.0/24")  # waits until the hosts know each other
         waits, stopped = list[float](), threading.Event()

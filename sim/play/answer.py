@@ -151,7 +151,7 @@ def _dry(outcome: Outcome) -> str:
         return "No host ran dry."
     (first, first_ms), *others = outcome.ran_dry_ms.items()
     later = [f"{host} at {time_text(at_ms)}" for host, at_ms in others[:NAMED_MAX]]
-    more = f" and {len(others) - NAMED_MAX} more" if others[NAMED_MAX:] else ""
+    more = f" and {len(others) - NAMED_MAX} more" if len(others) > NAMED_MAX else ""
     then = f" Then {', '.join(later)}{more}." if later else ""
     return f"{first} ran dry first, at {time_text(first_ms)}: it had no free address, and got none in time.{then}"
 

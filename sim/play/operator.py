@@ -99,7 +99,9 @@ class Operator:
             self._set_weather([other for other in self._weather if other is not event])
         for host in self._present(hosts):
             self._start(host, event.kind)
-        lost = [peer for peer in self._dead if name_of(peer) in hosts and event.kind is Kind.LOSE_DISK]
+        lost = []
+        if event.kind is Kind.LOSE_DISK:
+            lost = [peer for peer in self._dead if name_of(peer) in hosts]
         self._watch(event, hosts, lost)
         self._command()
 

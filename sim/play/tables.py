@@ -37,7 +37,9 @@ class Table:
 
     def error(self, keys: Sequence[str], message: str) -> RequestError:
         """An error at the line of these keys. Without keys, it is at the beginning of the table."""
-        inside = keys or [*self.values][: bool(self.keys)]
+        inside = keys
+        if not keys and self.keys:
+            inside = [*self.values][:1]
         path = [*self.keys, *inside] if inside else self.keys[:1]
         return RequestError(f"{place_in_toml(self.text, self.file, path) if path else self.file}: {message}")
 

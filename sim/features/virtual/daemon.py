@@ -85,7 +85,7 @@ class Kernels(Checker):
             present = frozenset(at for at, until in self.until[name].items() if until > world.loop.now)
             found = self.unfit.get(name, ())
             # Some only lack an interface for a part of their addresses.
-            partly = {group: "a part is missing" for group in found if len(present) % 2}
+            partly = dict.fromkeys(found, "a part is missing") if len(present) % 2 else {}
             world.ask(name, KeepGroups(present, tuple(group for group in found if group not in partly), partly))
 
     def answered(self, request: Request) -> None:
