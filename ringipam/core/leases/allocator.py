@@ -99,14 +99,11 @@ class Allocator(Part):
             claimed = []
             for single in singles:
                 if lasting_class(single.id):
-                    raise RequestError(
-                        "a user or machine gets single address per request: send single request per subnet"
-                    )
+                    raise RequestError("a user or machine gets one address per request: send one request per subnet")
                 if isinstance(single, ClaimAddress):
                     claimed.append(single.address)
-            pending = _Pending(
-                verb, [self._finder.begin(single, verb.timeout_ms) for single in singles], due_ms, claimed
-            )
+            items = [self._finder.begin(single, verb.timeout_ms) for single in singles]
+            pending = _Pending(verb, items, due_ms, claimed)
         if not self._attempt(request, pending):
             self.requests.add(request, pending, verb.timeout_ms)
         if not self.possession.cluster:
