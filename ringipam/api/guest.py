@@ -123,4 +123,4 @@ class AdmitGuest(Request[AdmittedReport], frozen=True):
     """Check leases for `connect_guest`, and keep the rules for guests from now on. The caller wires the guest."""
 
     leases: Annotated[dict[str, str], Outer("The number of each lease, with its holder.", _check_leases)]
-    caller: Annotated[str, Outer("The boot id, a space, and the inode of the caller's network namespace.")]
+    caller: Annotated[str, Outer("32 hex digits. The caller holds the abstract socket `ringipam-mark-…` with them.")]

@@ -59,10 +59,10 @@ class GuestMethods(Interface):
 
         leases = wiring.leases_in(lease)
         place = wiring.place_of(netns, pid, fd, tap, interface, resolv_conf)
-        admission = wiring.admission_of(leases)
-        admitted = await self._admit(admission)
-        guest, is_new = await self._blocking(partial(wiring.connect, leases, place, admitted))
-        await self._confirm_link(admission, leases, is_new)
+        with wiring.admission_of(leases) as admission:
+            admitted = await self._admit(admission)
+            guest, is_new = await self._blocking(partial(wiring.connect, leases, place, admitted))
+            await self._confirm_link(admission, leases, is_new)
         return guest
 
     async def _confirm_link(self, admission: AdmitGuest, leases: Sequence[Lease], is_new: bool) -> None:

@@ -19,7 +19,7 @@ from ringipam.errors import InUseError, NotFoundError, RequestError
 from ringipam.kernel import advertisements, guests
 from ringipam.kernel.guests import GuestLink
 from ringipam.kernel.links import NAME_BYTES_MAX, remove_link
-from ringipam.kernel.namespaces import NAMED, OWN, netlink_in, own_identity
+from ringipam.kernel.namespaces import NAMED, OWN, marking, netlink_in
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import address_text
 from ringipam.model.arguments import as_flag, as_integer, as_path, as_text, wrong_type
@@ -66,9 +66,13 @@ def leases_in(given: object) -> list[Lease]:
     return list(checked.values())
 
 
-def admission_of(leases: Sequence[Lease]) -> AdmitGuest:
-    with _refusing("connect the guest"):
-        return AdmitGuest({lease.number: lease.id for lease in leases}, own_identity())
+@contextmanager
+def admission_of(leases: Sequence[Lease]) -> Iterator[AdmitGuest]:
+    """Yield the request, which is valid until the block ends."""
+    with ExitStack() as stack:
+        with _refusing("connect the guest"):
+            mark = stack.enter_context(marking())
+        yield AdmitGuest({lease.number: lease.id for lease in leases}, mark)
 
 
 def _check_interface(name: str) -> str:

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
+import re
+import socket
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ringipam.kernel.netlink import Netlink, T, in_thread
@@ -14,7 +17,7 @@ from ringipam.kernel.shortage import process_directories
 NAMED = Path("/run/netns")
 """Where `ip netns` keeps namespaces."""
 OWN = Path("/proc/thread-self/ns/net")
-BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+MARK = "\0ringipam-mark-"
 CLONE_NEWNET = 0x40000000
 MNT_DETACH = 0x2
 NO_ID = 0xFFFFFFFF
@@ -45,9 +48,25 @@ def netlink_in(descriptor: int) -> Netlink:
     return in_thread(call)
 
 
-def own_identity() -> str:
-    """Return a text that two threads share only if they are in one namespace of one machine. Raises OSError."""
-    return f"{BOOT_ID.read_text().strip()} {OWN.stat().st_ino}"
+@contextmanager
+def marking() -> Iterator[str]:
+    """Leave a mark in the network namespace of this thread, and yield its name. Raises OSError.
+
+    The mark is an abstract socket, so exactly the processes of this namespace see it. The boot id with the number of
+    the namespace would not do: in a system container, a service with its own /proc sees another boot id.
+    """
+    name = os.urandom(16).hex()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as mark:
+        mark.bind(MARK + name)
+        yield name
+
+
+def has_mark(name: str) -> bool:
+    """Whether the network namespace of this thread has this mark of `marking`."""
+    if not re.fullmatch("[0-9a-f]{32}", name):
+        return False
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
+        return probe.connect_ex(MARK + name) != errno.ECONNREFUSED
 
 
 def add_namespace(name: str) -> None:

@@ -24,7 +24,7 @@ from ringipam.features.guests.releases import GuestsAsker
 from ringipam.host import Host
 from ringipam.host.upkeep import PlanReader, Problems, answer_to, running
 from ringipam.kernel import nftables
-from ringipam.kernel.namespaces import own_identity
+from ringipam.kernel.namespaces import has_mark
 from ringipam.kernel.netlink import Changes
 from ringipam.kernel.own_table import OwnTable
 from ringipam.kernel.workers import in_worker
@@ -128,7 +128,7 @@ class Reception:
         )
 
     def _check_host(self, caller: str) -> None:
-        if caller != own_identity():
+        if not has_mark(caller):
             raise RequestError(
                 f"the caller is not in the network namespace of the host {self._host.config.name}: connect the guest"
                 " from a process there"
