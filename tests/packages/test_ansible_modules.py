@@ -283,7 +283,7 @@ def test_the_role_finds_a_wheel_that_is_not_in_the_path_of_sudo_and_passes_adver
         "tasks": tasks,
     }
     ring.controller.write("role.yml", json.dumps([play]))
-    ring.controller.write("echo", """#!/bin/sh\necho "{\\"words\\": \\"$*\\"}"\n""")
+    ring.controller.write("echo", """#!/bin/sh\nread password\necho "{\\"words\\": \\"$*\\"}"\n""")
 
     def play_after(preparation: str, status: int) -> str:
         script = f"mount -t tmpfs none /usr/local/bin; {preparation}; ansible-playbook -i inventory.yml role.yml"

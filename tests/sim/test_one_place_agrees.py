@@ -175,7 +175,7 @@ def test_uses_begin_and_end_with_a_yes_of_the_one_place() -> None:
         ("core.leases.finding.claims:ClaimFinder._find_possessed", "self._rules.may_claim(verb)", "True"),
         ("features.virtual.addresses:VirtualAddresses.usable", "self.rules.may_use(name, group, address)", "True"),
         ("features.machines.dhcp:Dhcp._doubt", "self.holders.why_not_offer(address)", '""'),
-        ("features.spares.rules:Spares._keep", "self._may_resume(one)", "True"),
+        ("features.spares.rules:Spares._keep", "self._may_resume(lease)", "True"),
         ("core.leases.finding.common:BaseFinder._existing", "self._rules.may_repeat(lease)", "True"),
         ("features.spares.rules:Spares._advance", "self._rules.may_end(lease, seen.configured)", "True"),
         ("features.virtual.leases:GroupLeases._check", "self._rules.due_to_end(unused)", "unused"),

@@ -9,6 +9,7 @@ import re
 import signal
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
@@ -203,6 +204,15 @@ def test_machines_die_one_after_another() -> None:
     assert healed(outcome) == [("removal of a-1", 10_000), ("removal of a-2", 20_000)]
 
 
+@pytest.fixture
+def _with_ctrl_c() -> Iterator[None]:
+    """A job in the background begins with Ctrl-C ignored."""
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, before)
+
+
+@pytest.mark.usefixtures("_with_ctrl_c")
 def test_ctrl_c_prints_the_answer_so_far(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     start = Containers.start
 
@@ -228,6 +238,7 @@ def test_ctrl_c_prints_the_answer_so_far(monkeypatch: pytest.MonkeyPatch, capsys
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
 
+@pytest.mark.usefixtures("_with_ctrl_c")
 def test_ctrl_c_while_the_ring_forms_says_that_there_is_no_answer(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
