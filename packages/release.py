@@ -12,11 +12,22 @@ from packages.tools import MACHINES, ROOT, VERSION, BuildError, run, this_archit
 
 MANIFEST = "docs/examples/ringipam-daemonset.yaml"
 CHECKSUMS = "SHA256SUMS"
+EXAMPLES = (
+    "README.md",
+    "docs/ansible.md",
+    "docs/application.md",
+    "docs/examples/Containerfile",
+    "docs/install.md",
+    "docs/kubernetes.md",
+    "docs/lan-addresses.md",
+    "docs/operations/add-a-host.md",
+)
+"""The files whose commands name a file or the image of the release."""
 VERSIONED = {
     "charts/ringipam/Chart.yaml": r"^(?:version|appVersion): (\S+)",
     "packages/ansible/galaxy.yml": r"^version: (\S+)",
     MANIFEST: r"image: \S*ringipam:(\S+)",
-    "docs/install.md": r"ringipam[-_:](\d+\.\d+\.\d+)",
+    **dict.fromkeys(EXAMPLES, r"ringipam[-_:](\d+\.\d+\.\d+)"),
     "CHANGELOG.md": r"(?s)\A.*?^## ([^,\s]+)",  # only the newest section
 }
 """Each file that repeats the version of pyproject.toml, with a pattern that finds the version."""

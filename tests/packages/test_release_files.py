@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -35,6 +36,7 @@ def refusal(checkout: Path, version: str = VERSION) -> str:
         ("packages/ansible/galaxy.yml", "\nversion: "),
         (release.MANIFEST, "image: localhost/ringipam:"),
         ("docs/install.md", "./ringipam_"),
+        ("README.md", "./dist/ringipam_"),
     ],
 )
 def test_only_the_file_with_another_version_is_named(checkout: Path, name: str, before: str) -> None:
@@ -42,6 +44,14 @@ def test_only_the_file_with_another_version_is_named(checkout: Path, name: str, 
     path.write_text(path.read_text().replace(before + VERSION, before + "0.0.9", 1))
 
     assert refusal(checkout) == f"the versions differ: pyproject.toml has {VERSION}, but {name} has 0.0.9"
+
+
+def test_every_page_that_names_a_file_of_the_release_is_checked() -> None:
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
+    naming = [page for page in pages if re.search(rf"ringipam[-_:]{re.escape(VERSION)}", page.read_text())]
+
+    assert naming
+    assert {str(page.relative_to(ROOT)) for page in naming} <= release.VERSIONED.keys()
 
 
 def test_the_newest_section_of_the_changelog_counts(checkout: Path) -> None:
