@@ -85,7 +85,10 @@ class Creating(Part):
             self._waiting.add(request, verb.name)
             return
         if verb.name in self.pools.all and not self._is_new(verb.name):
-            raise InUseError(f"there is a pool {verb.name}: choose another name, or see docs/networks.md for that pool")
+            raise InUseError(
+                f"there is a pool {verb.name}: choose another name. To make the pool a network, edit the address plan:"
+                f" add {TAG} to the pool's hosts, and a table [network.{verb.name}] with its subnets (docs/networks.md)"
+            )
         if len(self.pools.all.keys() - {verb.name}) >= POOLS_MAX:
             raise NoSpaceError(f"the address plan has {POOLS_MAX} pools and networks, which is the most")
         search = self._searches[verb.name] = _Search(verb, self._choose(verb, set()), self.effects.now + WAIT_MS)

@@ -237,7 +237,10 @@ def _not_forwarded(source: _Container, target: int) -> str:
     """Say why this host does not even look for a route for the packets, or ""."""
     with inside(source.namespace, Netlink) as within:
         if (way := way_to(within, target)) is not None and way.is_direct:
-            return "the container looks for it on its own network: connect the bridges, or see docs/routes.md"
+            return (
+                "the container looks for it on its own bridge: with Docker, create the network without --subnet;"
+                " with CNI, use ptp; or connect the bridges (docs/operations/unreachable-containers.md)"
+            )
     setting = FORWARDING[family_of(target)]
     if Path("/proc/sys", *setting.split(".")).read_text().strip() == "0":
         return f"this host does not forward packets: run `sysctl -w {setting}=1`"
