@@ -131,3 +131,21 @@ def test_the_http_reference_is_made_from_the_document_that_the_daemon_serves(cli
     page = http_page.render(served)
     assert page.count("Permission: ") == sum(map(len, served["paths"].values()))
     assert "| `id` | string; in the body" in page.partition("### `POST /v1/leases`")[2].partition("###")[0]
+
+
+def test_the_readme_shows_what_its_commands_print(tmp_path: Path) -> None:
+    """The README's daemon is that of `make launch`, whose state is in .state/. This one talks to no other host."""
+    [example] = re.findall(r"```console\n(\$ export .*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+    commands = [line.removeprefix("$ ") for line in example.splitlines() if line.startswith("$ ")]
+    shown = [line for line in example.splitlines() if not line.startswith("$ ")]
+    daemon = Daemon(tmp_path / ".state", options=ALONE, name="host1")
+    (tmp_path / ".venv").symlink_to(sys.prefix)
+    try:
+        daemon.start().close()
+        (daemon.directory / "ringipam.sock").symlink_to(daemon.socket)
+        shell = ["sh", "-c", "\n".join(["exec 2>&1", *commands])]
+        done = subprocess.run(shell, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=60)
+    finally:
+        daemon.kill()
+
+    assert done.stdout.splitlines() == shown
