@@ -2,12 +2,8 @@
 
 Setting up links, namespaces and addresses is left to pyroute2, through `Netlink.pyroute2`. Routes in bulk, and all that
 the daemon does on its event loop, use the messages of this file. The daemon imports pyroute2 only when it enters or
-looks for the namespace of a container (namespaces.py). Medians of `python -m benchmarks.netlink` on 2 cores:
-
-                            pyroute2   this file
-    listing 1,000 routes      64 ms      5.9 ms
-    one change                0.52 ms    0.016 ms
-    import                    226 ms     20 ms
+looks for the namespace of a container (namespaces.py). pyroute2 is many times slower, as `python -m benchmarks.netlink`
+shows.
 """
 
 from __future__ import annotations
