@@ -92,7 +92,8 @@ def page(tab):
     tab.goto(URL)
     yield tab
     tab.unroute_all()
-    assert tab.errors == []
+    # Chromium drops its open requests when a tunnel comes or goes on its host.
+    assert [error for error in tab.errors if "ERR_NETWORK_CHANGED" not in error] == []
 
 
 def network(page, name):
@@ -192,6 +193,7 @@ def test_the_table_of_hosts_shows_a_host_without_a_handshake(hosts, networks, pa
     expect(page.get_by_title("no handshake: open UDP port 6783 between the hosts")).to_be_visible()
     photograph(page, "tunnels")
     first.cli("tunnels", "off")
+    until("the tunnel has gone", lambda: not first.view("tunnels")["interface"])
 
 
 def test_256_networks_with_thousands_of_containers_need_few_requests_and_rows(hosts, networks, page):
