@@ -121,13 +121,15 @@ class Announcements:
                 self._announce(place)
 
     def _schedule(self, places: Iterable[Interface], *after_s: float) -> None:
-        """Announce addresses at these times from now."""
-        self._due_s |= {place: [now_s() + delay_s for delay_s in after_s] for place in places}
+        """Announce addresses at these times from now. Earlier plans stay, as neighbours may ignore the first time."""
+        times_s = [now_s() + delay_s for delay_s in after_s]
+        for place in places:
+            self._due_s[place] = sorted([*self._due_s.get(place, []), *times_s])
         self._wake.set()
 
     def put(self, place: Interface, until_s: float = inf, listed: Collection[range] = ()) -> None:
         """Announce an address until then, to the hosts in `listed` also one by one."""
-        if place not in self._until_s:
+        if self._until_s.get(place, -inf) <= now_s():  # it is new, or has ended while this process was paused
             self._has_changed = True
             self._has_new.set()
             self._schedule([place], *ANNOUNCED_S)

@@ -16,8 +16,9 @@ import trio
 from daemons import until
 from lab import Host, Lab, run
 
-from ringipam.host.announcements import Announcements
-from ringipam.kernel.addresses import add_address, addresses, delete_address, present_addresses, put_address
+from ringipam.host.announcements import ANNOUNCED_S, Announcements
+from ringipam.host.upkeep import now_s, running
+from ringipam.kernel.addresses import Interface, add_address, addresses, delete_address, present_addresses, put_address
 from ringipam.kernel.announce import Announcer, Claimed, Listener
 from ringipam.kernel.links import index_of
 from ringipam.kernel.namespaces import inside
@@ -215,6 +216,36 @@ def test_a_host_hears_who_else_claims_its_addresses_and_nothing_else(machines: l
         return claim
 
     assert host.call(partial(trio.run, hear)) == Claimed(host.device, address, other.mac)
+
+
+def test_an_address_that_ended_in_a_pause_is_announced_for_seconds(machines: list[Machine]) -> None:
+    """Another host has had it meanwhile, and its clients ignore what is announced in the next second."""
+    host, other, _ = machines
+    place = Interface(host.device, *parse_interface("192.168.77.100/24"))
+    put_address(host.netlink, *place, 60)
+    claims = []
+
+    async def listen() -> None:
+        listener = Listener(claims.append)
+        listener.watch([(other.device, place.address)])
+        with trio.move_on_after(20):
+            async with running(listener.run):
+                while not claims:
+                    await trio.sleep(0.1)
+
+    async def pause_and_go_on() -> None:
+        announcements = Announcements(None)
+        async with running(announcements.run):
+            announcements.put(place, now_s() + 1)
+            await trio.sleep(ANNOUNCED_S[-1] + 1)
+            announcements.put(place, now_s() + 60)
+            announcements.repeat()  # the other hosts are back
+            await trio.sleep(0.3)
+            await trio.to_thread.run_sync(other.call, partial(trio.run, listen))
+
+    host.call(partial(trio.run, pause_and_go_on))
+
+    assert claims[:1] == [Claimed(other.device, place.address, host.mac)]
 
 
 def test_a_busy_daemon_misses_no_answer_to_a_search(machines: list[Machine]) -> None:
