@@ -133,7 +133,7 @@ fuzz: env        ## run each fuzzing target for FUZZ_SECONDS; `make test` repeat
 soak: env        ## run three hosts for an hour with random kills and network cuts; needs root
 	$(PY) -m benchmarks.soak --minutes 60 --plot docs/img/soak.svg
 
-report: env      ## simulate 3 to 1,000 hosts under normal load (docs/performance.md)
+report: env      ## simulate 3 to 1,000 hosts under normal load (docs/simulator.md)
 	$(PY) -m sim report
 
 clean:           ## remove .venv/, .state/ and caches
