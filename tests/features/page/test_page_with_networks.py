@@ -92,8 +92,7 @@ def page(tab):
     tab.goto(URL)
     yield tab
     tab.unroute_all()
-    # Chromium drops its open requests when a tunnel comes or goes on its host.
-    assert [error for error in tab.errors if "ERR_NETWORK_CHANGED" not in error] == []
+    assert tab.errors == []
 
 
 def network(page, name):
@@ -172,30 +171,6 @@ def test_names_of_containers_stay_text_also_on_a_phone(hosts, networks, page):
     assert page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth")
 
 
-def test_the_table_of_hosts_shows_a_host_without_a_handshake(hosts, networks, page):
-    first, second, _ = hosts
-    first.cli("tunnels", "on", "--force")
-    page.reload()
-    expect(page.locator("#hosts .tunnel")).to_have_text(["tunnel up", "no tunnel"])
-    until("h2 has an address in its tunnel", lambda: second.view("leases?id=gateway:tunnel")["leases"])
-    page.reload()
-    expect(column(page, "Containers").nth(1)).to_have_text("2")
-
-    rules = "table inet closed { chain arriving { type filter hook input priority -9; udp dport 6783 drop; }; }"
-    run(*second.inside, "nft", "-f", "-", input_text=rules)
-    first.cli("tunnels", "off")
-    until("the tunnel has gone", lambda: not first.view("tunnels")["interface"])
-    expect(page.locator("#hosts .tunnel")).to_have_count(0)
-    first.cli("tunnels", "on", "--force")
-    page.reload()
-
-    expect(page.locator("#hosts .tunnel")).to_have_text(["no handshake", "no tunnel"])
-    expect(page.get_by_title("no handshake: open UDP port 6783 between the hosts")).to_be_visible()
-    photograph(page, "tunnels")
-    first.cli("tunnels", "off")
-    until("the tunnel has gone", lambda: not first.view("tunnels")["interface"])
-
-
 def test_256_networks_with_thousands_of_containers_need_few_requests_and_rows(hosts, networks, page):
     more = {f"team-{number}": f"10.44.{number}.0/24" for number in range(254)}
     send(hosts[0], "PUT", "/v1/plan", plan=plan_of(SUBNETS | more))
@@ -216,3 +191,29 @@ def test_256_networks_with_thousands_of_containers_need_few_requests_and_rows(ho
     page.get_by_label("Filter the networks").fill("JOB-2999")
     expect(page.locator("#network-list tbody th")).to_have_text(["job-2999"])
     expect(page.locator("#network-list > li")).to_have_count(4)
+
+
+def test_the_table_of_hosts_shows_a_host_without_a_handshake(hosts, networks, page):
+    """This test comes last, as Chromium drops its open requests when a tunnel comes or goes on its host."""
+    first, second, _ = hosts
+    first.cli("tunnels", "on", "--force")
+    page.reload()
+    expect(page.locator("#hosts .tunnel")).to_have_text(["tunnel up", "no tunnel"])
+    until("h2 has an address in its tunnel", lambda: second.view("leases?id=gateway:tunnel")["leases"])
+    page.reload()
+    expect(column(page, "Containers").nth(1)).to_have_text("2")
+
+    rules = "table inet closed { chain arriving { type filter hook input priority -9; udp dport 6783 drop; }; }"
+    run(*second.inside, "nft", "-f", "-", input_text=rules)
+    first.cli("tunnels", "off")
+    until("the tunnel has gone", lambda: not first.view("tunnels")["interface"])
+    expect(page.locator("#hosts .tunnel")).to_have_count(0)
+    first.cli("tunnels", "on", "--force")
+    page.reload()
+
+    expect(page.locator("#hosts .tunnel")).to_have_text(["no handshake", "no tunnel"])
+    expect(page.get_by_title("no handshake: open UDP port 6783 between the hosts")).to_be_visible()
+    photograph(page, "tunnels")
+    page.goto("about:blank")
+    first.cli("tunnels", "off")
+    page.errors[:] = [text for text in page.errors if "ERR_NETWORK_CHANGED" not in text]
