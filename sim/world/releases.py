@@ -36,7 +36,13 @@ from sim.checkout import require_checkout
 
 ARCHIVES = {
     number: str(Path(__file__).parents[2] / "tests/releases" / commit / "source.tar.xz")
-    for number, commit in {"0.2": "65d34e1", "0.3": "6d3012d", "0.4": "aa07e0e", "0.5": "f61d392"}.items()
+    for number, commit in {
+        "0.2": "65d34e1",
+        "0.3": "6d3012d",
+        "0.4": "aa07e0e",
+        "0.5": "f61d392",
+        "0.6": "b628850",
+    }.items()
 }
 """The source of each release that forms one ring with today's code, oldest first."""
 

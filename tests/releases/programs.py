@@ -67,7 +67,10 @@ class Users:
             self.run(sys.executable, program)
 
     def run_container(self) -> None:
-        """Run the runtime that docs/integrating.md had up to release 0.5. Needs root."""
+        """Run a runtime like that of docs/integrating.md. Needs root."""
+        if (self.directory / "guests.py").exists():
+            self.run(*WITH_OWN_NAMESPACES, MOUNT, "sh", sys.executable, "guests.py")
+            return
         runtime = str(self.release.source / "docs/examples/nsrun.py")
         shown = ("ip", "address", "show", "eth0")
         seen = self.run(*WITH_OWN_NAMESPACES, MOUNT, "sh", sys.executable, runtime, "web", *shown)

@@ -6,6 +6,7 @@ import json
 import os
 import sys
 import tarfile
+import tomllib
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -28,6 +29,11 @@ class Release:
         path = self._into / f"ringipam-{self.commit}"
         with tarfile.open(self.folder / SOURCE) as archive:
             archive.extractall(path, filter="data")
+        # Without its own metadata, the release would tell other hosts the version of the installed package.
+        version = tomllib.loads((path / "pyproject.toml").read_text())["project"]["version"]
+        metadata = path / f"ringipam-{version}.dist-info/METADATA"
+        metadata.parent.mkdir(exist_ok=True)
+        metadata.write_text(f"Metadata-Version: 2.1\nName: ringipam\nVersion: {version}\n")
         return path
 
     @cached_property

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shutil
+import signal
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from secrets import token_hex
 from typing import Any
 
 import pytest
 from daemons import until
+from lab import run
 from release import COMPATIBLE, Release
 from support.releases import with_features
 from write_data import Host, ask, running, schema
@@ -75,15 +80,36 @@ def compare(hosts: Sequence[Host], release: Release, *, kept_for_devices: bool =
             assert known_part(ask(host.socket, target), answer) == answer, target
 
 
+@pytest.fixture
+def inside(commit: str) -> Iterator[tuple[str, ...]]:
+    """What stands before a daemon's command. Hosts that keep routes get a network namespace, which needs root."""
+    if all("direct" not in host["options"] for host in Release(commit, Path()).expected.values()):
+        yield ()
+        return
+    if os.geteuid() != 0 or not all(map(shutil.which, ("ip", "nft", "wireguard-go"))):
+        pytest.skip("needs root, ip, nft and wireguard-go")
+    name = f"data-{token_hex(4)}"
+    run("ip", "netns", "add", name)
+    try:
+        run("ip", "-n", name, "link", "set", "lo", "up")
+        yield "ip", "netns", "exec", name
+    finally:
+        for process in run("ip", "netns", "pids", name).split():  # wireguard-go outlasts its daemon
+            os.kill(int(process), signal.SIGTERM)
+        run("ip", "netns", "delete", name)
+
+
 @pytest.mark.parametrize("commit", with_features(COMPATIBLE))
-def test_the_data_of_a_release_serves_today_and_then_that_release_again(tmp_path: Path, commit: str) -> None:
+def test_the_data_of_a_release_serves_today_and_then_that_release_again(
+    tmp_path: Path, commit: str, inside: tuple[str, ...]
+) -> None:
     release = Release(commit, tmp_path)
-    hosts = hosts_of(release, TODAY)
+    hosts = hosts_of(release, (*inside, *TODAY))
     before = {schema(host.data) for host in hosts}
     with running(hosts):
         compare(hosts, release)
 
-    downgraded = hosts_of(release, release.program)
+    downgraded = hosts_of(release, (*inside, *release.program))
     if {schema(host.data) for host in hosts} == before:
         with running(downgraded):
             compare(downgraded, release, kept_for_devices=commit == "65d34e1")

@@ -524,7 +524,7 @@ def _restart(host: Host, hosts: Sequence[Host], *options: str) -> None:
 
 
 def _add_network_and_tunnels(hosts: Sequence[Host]) -> None:
-    """For a while, the last host keeps routes. So it can lease an address in a network, and has a tunnel."""
+    """The last host begins to keep routes. So it can lease an address in a network, and has a tunnel."""
     routing = hosts[-1]
     _restart(routing, hosts, "--routes", "direct")
     routing.cli("range", "add", "10.56.0.0/22", "--yes")
@@ -532,15 +532,15 @@ def _add_network_and_tunnels(hosts: Sequence[Host]) -> None:
     routing.cli("allocate", "staged", "--pool", "staging")
     routing.cli("tunnels", "on", "--force", "--timeout", "5")
     until("the tunnel has its addresses", lambda: len(routing.json("tunnels")["addresses"]) == 2, WAIT_S)
-    _restart(routing, hosts)
 
 
-def write_f61d392(release: Release, directory: Path) -> View:
-    """The data of release 0.4, with a network and tunnels."""
+def _write_with_routes(release: Release, directory: Path, last: Callable[[Sequence[Host]], None]) -> View:
+    """The data of release 0.4, with a network and tunnels. `last` is called while the last host keeps routes."""
 
     def finish(hosts: Sequence[Host]) -> None:
         _share_and_close(hosts)
         _add_network_and_tunnels(hosts)
+        last(hosts)
 
     _leave_the_machines_network()
     hosts = write_65d34e1(release, directory, _add_notes, finish, (*VIEWS, *STORED_FIELDS))
@@ -548,6 +548,33 @@ def write_f61d392(release: Release, directory: Path) -> View:
         for target, field in STORED_FIELDS.items():
             host["views"][target] = {field: host["views"][target][field]}
     return hosts
+
+
+def write_f61d392(release: Release, directory: Path) -> View:
+    """The last host gives up its routes again, and with them the leases of its tunnel."""
+    return _write_with_routes(release, directory, lambda hosts: _restart(hosts[-1], hosts))
+
+
+# ── b628850 ──────────────────────────────────────────────────────────────────────────────────────
+
+CONNECT_GUEST = """
+import sys
+from ringipam import Client
+
+with Client(sys.argv[1]) as client:
+    client.connect_guest(client.allocate("guest", pool="staging", labels={"runtime": "sandboxes"}), tap=True)
+"""
+
+
+def write_b628850(release: Release, directory: Path) -> View:
+    """The last host keeps its routes, and so the leases of its tunnel. It also has a guest in the network."""
+
+    def connect_guest(hosts: Sequence[Host]) -> None:
+        routing = hosts[-1]
+        routing.options = (*routing.options, "--routes", "direct")
+        subprocess.run([sys.executable, "-P", "-c", CONNECT_GUEST, routing.socket], env=release.environment, check=True)
+
+    return _write_with_routes(release, directory, connect_guest)
 
 
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────
@@ -558,6 +585,7 @@ WRITERS = {
     "6d3012d": write_6d3012d,
     "aa07e0e": write_aa07e0e,
     "f61d392": write_f61d392,
+    "b628850": write_b628850,
 }
 
 

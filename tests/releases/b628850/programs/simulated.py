@@ -1,0 +1,74 @@
+"""Uses the simulator: a cluster in this program, and the command that plays `deployment.toml`."""
+
+import json
+import subprocess
+import sys
+from datetime import timedelta
+from pathlib import Path
+
+from ringipam import Client, DaemonUnreachableError, NoSpaceError
+from ringipam_sim import Cluster, Host, Violation
+
+
+def run_dry() -> None:
+    cluster = Cluster(hosts=3, iprange="10.32.0.0/27", seed=2, founders=3)
+    host = cluster["host1"]
+    assert isinstance(host, Host)
+    assert isinstance(host, Client)
+    cluster.split("host1")
+    cluster.advance("1m")
+    assert cluster.now >= 60
+    for number in range(host.status()["free"]):
+        host.allocate(f"web{number}")
+    try:
+        host.allocate("one-more")
+    except NoSpaceError:
+        cluster.heal()
+    else:
+        raise AssertionError("a host that is cut off gets more addresses")
+    assert host.allocate("one-more").host == "host1"
+
+
+def restart() -> None:
+    Path("pools.toml").write_text('[pool.pods]\ncidr = "10.32.0.128/25"\n')
+    cluster = Cluster({"rack1": 2, "rack2": 1}, plan="pools.toml")
+    assert [host.name for host in cluster] == ["rack1-1", "rack1-2", "rack2-1"]
+    host = cluster.hosts[0]
+    lease = host.allocate("pod", pool="pods")
+    host.crash()
+    try:
+        host.status()
+    except DaemonUnreachableError:
+        host.restart()
+    else:
+        raise AssertionError("a host answers after its crash")
+    cluster.advance(timedelta(seconds=10))
+    assert host.lookup("pod") == [lease]
+
+
+def come_and_go() -> None:
+    cluster = Cluster(hosts=3)
+    assert cluster["host1"].create_network("staging")["changed"]
+    (newcomer,) = cluster.join(1)
+    assert newcomer.allocate("web", pool="staging").host == newcomer.name
+    cluster.reboot("host2", off="10s")
+    cluster.leave("host3")
+    cluster.remove("host2")
+    assert newcomer.status()["peers"]["alive"] == 1
+
+
+def play() -> None:
+    command = [sys.executable, "-m", "ringipam_sim", "play", "deployment.toml"]
+    options = ["--seed", "2", "--json", "--html", "played.html"]
+    played = json.loads(subprocess.run([*command, *options], stdout=subprocess.PIPE, check=True).stdout)
+    assert played.keys() >= {"violation", "served", "delayed", "refused", "phases", "ran_dry_ms", "healings", "unmet"}
+    assert (played["violation"], played["served"] > 0) == (None, True)
+    assert Path("played.html").read_text()
+
+
+if __name__ == "__main__":
+    assert issubclass(Violation, Exception)
+    run_dry()
+    restart()
+    come_and_go()
+    play()
