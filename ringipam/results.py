@@ -78,7 +78,7 @@ class MapDict(TypedDict):
     in_blocks: int
     """How many of the leased addresses are those of blocks, on the same hosts."""
     uncounted: list[str]
-    """Hosts of release 0.4, whose leases are only in `cells`."""
+    """The hosts that have not counted. Their leases are only in `cells`."""
 
 
 class ChangeDict(TypedDict):
@@ -298,7 +298,7 @@ class HostShareDict(TypedDict):
     spare: int
     free: int
     containers: int | None
-    """null if the host has never answered, or runs release 0.4."""
+    """null if the host has never answered."""
     in_blocks: int | None
     """How many of `leased` are the addresses of blocks."""
 
@@ -316,7 +316,7 @@ class HostDict(TypedDict):
     copies: int | None
     copies_wanted: int | None
     version: str
-    """Empty if it has never answered, as hosts of earlier releases do not."""
+    """Empty if it has never answered."""
     hears: list[int] | None
     """The hosts, by index, with which it has a link that works."""
     age_s: int | None

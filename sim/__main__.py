@@ -35,7 +35,7 @@ from sim.shrink.shrink import shrink
 from sim.view.page import write_run
 from sim.view.record import Recorder
 from sim.view.words import Words
-from sim.world.releases import ARCHIVES, archive_for
+from sim.world.releases import ARCHIVE
 
 BY_SEED = "by-seed"
 
@@ -96,10 +96,8 @@ def _parser() -> argparse.ArgumentParser:
         command.add_argument("--copies", type=int, default=2, help="other hosts with a replica of each host's leases")
         command.add_argument(
             "--mixed",
-            nargs="?",
-            const=BY_SEED,
-            choices=(*ARCHIVES, BY_SEED),
-            help="hosts change between this release and today's code; by default, seeds take turns among the releases",
+            action="store_true",
+            help="hosts change between the release before and today's code",
         )
         command.add_argument(
             "--features", action="store_true", help="with groups, spare addresses, DHCP and a second ring"
@@ -186,7 +184,7 @@ def _plan(options: argparse.Namespace, seed: int) -> Plan:
     damage = profiles.event_for(seed) if options.damage == BY_SEED else (options.damage or "")
     plan = replace(plan, features=bool(of_features), strict=options.strict, damage=damage)
     profiles.check(plan)
-    released = archive_for(seed) if options.mixed == BY_SEED else ARCHIVES.get(options.mixed, "")
+    released = ARCHIVE if options.mixed else ""
     return replace(plan, released=released, mutant=options.mutant or "")
 
 

@@ -28,7 +28,7 @@ gc.set_threshold(100_000, 20, 20)
 LONG = tomllib.loads((Path(__file__).parent / "long.toml").read_text())
 BEYOND_CI = (
     *("sim/", "shell/", "fuzz/", "benchmarks/", "test_codec.py", "features/virtual/test_explore_leases.py"),
-    *("packages/test_first_day.py", "docker/test_docker_crashes.py", "releases/test_upgrade_a8de303.py"),
+    *("packages/test_first_day.py", "docker/test_docker_crashes.py"),
     *("packages/test_image_plugins.py", "runtimes/test_kubernetes_changes.py"),
     "runtimes/test_kubernetes_services.py",
     *("runtimes/test_kubernetes_with_tunnels.py", "packages/test_names_with_systemd.py"),

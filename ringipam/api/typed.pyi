@@ -92,7 +92,7 @@ class AsyncMethods:
     ) -> results.ChangedNetworkDict:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
-        Without `subnet`, it raises NotReadyError if a host is silent or runs an earlier release.
+        Without `subnet`, it raises NotReadyError if a host is silent.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.
@@ -598,7 +598,7 @@ class BlockingMethods:
     ) -> results.ChangedNetworkDict:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
-        Without `subnet`, it raises NotReadyError if a host is silent or runs an earlier release.
+        Without `subnet`, it raises NotReadyError if a host is silent.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.

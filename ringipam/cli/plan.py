@@ -275,7 +275,7 @@ def _usage(options: Namespace) -> None:
 
 
 def _age(counted: Mapping[str, Any]) -> str:
-    age_s = counted.get("age_s")  # a daemon of release 0.3 names none
+    age_s = counted["age_s"]
     return "not known" if age_s is None else age_text(age_s)
 
 

@@ -41,7 +41,7 @@ from ringipam.model.lease import check_ids, not_listed
 from ringipam.model.public import Lease
 
 REQUEST_SIZE_MAX = 128 * 1024
-"""Daemons of earlier releases refuse larger bodies."""
+"""A longer list is sent in several requests."""
 MALFORMED = (ValueError, KeyError, TypeError, AttributeError)
 """What reading an answer of another form raises."""
 GRACE_S = 20.0

@@ -81,7 +81,7 @@ class Events:
 
     def _take(self, found: EventsDict) -> None:
         events, before = found["events"], self._run
-        self._run = found.get("run") or found["started"]  # a daemon of release 0.4 tells only the time
+        self._run = found["run"]
         if before:
             has_restarted = before != self._run
         else:  # the first answer has all events

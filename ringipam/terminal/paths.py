@@ -58,7 +58,7 @@ def check_paths(daemon: Client, source: int) -> list[Path]:
 
 def _try(daemon: Client, source: int, peers: dict[str, str]) -> dict[str, Path]:
     report = daemon.routes()
-    if any(source in parse_cidr(part).range for part in report.get("unrouted", ())):  # 0.4 does not say it
+    if any(source in parse_cidr(part).range for part in report["unrouted"]):
         return {host: Path(host, "not tested", "the first address lies in a network without routes") for host in peers}
     family = family_of(source)
     routes = {route["host"]: route for route in report["routes"] if parse_cidr(route["prefix"]).family == family}

@@ -11,8 +11,9 @@ from __future__ import annotations
 import re
 import sys
 import tarfile
+import tomllib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import fields, is_dataclass
+from dataclasses import fields, is_dataclass, replace
 from enum import Enum
 from functools import cache, partial
 from importlib import import_module
@@ -34,45 +35,18 @@ from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.model.lease import Lease
 from sim.checkout import require_checkout
 
-ARCHIVES = {
-    number: str(Path(__file__).parents[2] / "tests/releases" / commit / "source.tar.xz")
-    for number, commit in {
-        "0.2": "65d34e1",
-        "0.3": "6d3012d",
-        "0.4": "aa07e0e",
-        "0.5": "f61d392",
-        "0.6": "b628850",
-    }.items()
-}
-"""The source of each release that forms one ring with today's code, oldest first."""
+ARCHIVE = str(Path(__file__).parents[2] / "tests/releases/b628850/source.tar.xz")
+"""The source of the release before, which forms one ring with today's code."""
 
 DOWNGRADES = True
-"""Whether a host can go back to these releases on its disk: only while all have the same schema version.
+"""Whether a host can go back to that release on its disk: only while both have the same schema version.
 
 A release refuses the database of a newer schema. So when the schema changes, set this to False, and hosts are only
 upgraded. A simulated disk always holds today's `Stored`, in which new tables are empty until the upgrade. If the
 migration also changes stored data, `upgrade` in sim/faults/processes.py must change the disk in the same way.
 """
 
-FORMER_NAMES = {"boot_id": "machine"}
-"""What fields were called in release 0.2."""
-
-ADDED_FIELDS: dict[str, dict[str, Any]] = {
-    "ChangesReport": {"unheard": []},
-    "HostsReport": {"networks": []},
-    "MapReport": {"containers": 0, "in_blocks": 0, "uncounted": []},
-}
-"""Fields without a default that earlier releases lack, by class, and the values that stand in for them."""
-
-FORMER_MODULES = {"core.wire.codec": "codec", "model.plan": "plan", "node.store.schema": "store.schema"}
-"""Where modules were in release 0.2."""
-
 IMPORT = re.compile(rb"^(\s*(?:from|import) )ringipam\b", re.MULTILINE)
-
-
-def archive_for(seed: int) -> str:
-    """Seeds take turns among the releases. Seed 0 has the latest."""
-    return [*ARCHIVES.values()][-1 - seed % len(ARCHIVES)]
 
 
 @cache
@@ -89,23 +63,21 @@ class ReleasedCore:
         self.package = f"ringipam_{archive.parent.name}"
         self._archive = _Archive(archive, self.package)
         sys.meta_path.append(self._archive)
+        self.version: str = tomllib.loads(self._archive.text("pyproject.toml"))["project"]["version"]
         self.codec = self.module("core.wire.codec")
         self.events = self.module("core.events")
-        self.peer = self.module("core.peer").Peer
-        if self._archive.has(f"{self.package}.features"):  # release 0.2 has all rules in its core
-            self.peer = partial(self.peer, features=self.module("features").rules())
+        self.peer = partial(self.module("core.peer").Peer, features=self.module("features").rules())
         self.rng = self.module("core.rng").Rng
         self.peer_error = self.module("errors").PeerError
         self.theirs = _Translator(self.package)
         self.ours = _Translator("ringipam")
 
     def module(self, name: str) -> Any:
-        """The module of the release that has this name today."""
-        has_moved = not self._archive.has(f"{self.package}.{name}")
-        return import_module(f"{self.package}.{FORMER_MODULES[name] if has_moved else name}")
+        """The module of the release with this name."""
+        return import_module(f"{self.package}.{name}")
 
     def make_peer(self, settings: Settings, stored: Stored, rng: Rng, now: int) -> ReleasedPeer:
-        return ReleasedPeer(self, settings, stored, rng, now)
+        return ReleasedPeer(self, replace(settings, release=self.version), stored, rng, now)
 
 
 class ReleasedPeer:
@@ -190,14 +162,11 @@ class ReleasedPeer:
 
     @property
     def rivals(self) -> list[Lease]:
-        """The leases that have lost their address to another one. Release 0.2 keeps none."""
-        peer = self._peer
-        return [*map(self._core.ours, peer.state.history.rivals)] if hasattr(peer, "state") else []
+        """The leases that have lost their address to another one."""
+        return [*map(self._core.ours, self._peer.state.history.rivals)]
 
     def carried(self) -> list[Conflict]:
-        """Today's `Disputes.carried`. Release 0.2 does not show them to checkers."""
-        peer = self._peer
-        return [*map(self._core.ours, peer.disputes.carried())] if hasattr(peer, "disputes") else []
+        return [*map(self._core.ours, self._peer.disputes.carried())]
 
     def possessed(self) -> list[Range]:
         found: list[Range] = self._core.ours(self._peer.possessed())
@@ -253,23 +222,19 @@ class _Translator:
             if issubclass(kind, tuple | list | set | frozenset):
                 return lambda value: kind(map(self, value))
             return lambda value: value
-        verbs = sys.modules.get(f"{self._package}.verbs")
-        if verbs and kind.__name__.startswith("Show"):  # release 0.2 has one enum for the views
-            return lambda _: verbs.Show[kind.__name__.removeprefix("Show").upper()]
         target: Any = self._named(kind)
         if issubclass(kind, Enum):
             return lambda value: target[value.name]
         if issubclass(kind, Exception):
             return lambda error: target(error.message, **self(dict(error.details)))
         theirs = _names(target)
-        known = {name: to for name in _names(kind) for to in (FORMER_NAMES.get(name, name), name) if to in theirs}
+        known = [name for name in _names(kind) if name in theirs]
         whole = len(known) == len(_names(kind))
-        added = {name: value for name, value in ADDED_FIELDS.get(kind.__name__, {}).items() if name in theirs}
 
         def translate(value: Any) -> Any:
             if not whole and kind(**{name: getattr(value, name) for name in known}) != value:
                 raise NotKnownError(f"{self._package} does not know all of this: {value}")
-            return target(**(added | {to: self(getattr(value, name)) for name, to in known.items()}))
+            return target(**{name: self(getattr(value, name)) for name in known})
 
         return translate
 
@@ -306,7 +271,11 @@ class _Archive(SourceLoader):
         with tarfile.open(archive) as tar:
             files = {f"{archive}/{member.name}": tar.extractfile(member) for member in tar}
             self._sources = {path: file.read() for path, file in files.items() if file is not None}
+        self._archive = archive
         self._root = f"{archive}/ringipam"
+
+    def text(self, path: str) -> str:
+        return self._sources[f"{self._archive}/{path}"].decode()
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None

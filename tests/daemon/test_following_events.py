@@ -71,12 +71,9 @@ class Log:
             self.journal.emit(logging.makeLogRecord({"msg": "a line", "levelno": logging.INFO}))
 
     @asynccontextmanager
-    async def served(self, path, run="1", *, has_run=True):
+    async def served(self, path, run="1"):
         async def show(request):
-            if has_run:
-                return await _events(SimpleNamespace(log=self.journal.recent), "2027-01-04T09:00:00Z", run, request)
-            found = await _events(SimpleNamespace(log=self.journal.recent), run, "", request)
-            return {"events": found.events, "started": found.started}
+            return await _events(SimpleNamespace(log=self.journal.recent), "2027-01-04T09:00:00Z", run, request)
 
         async with serve_api(None, path, None, "0", more=[daemon_view(ShowEvents, show)]):
             yield
@@ -111,17 +108,16 @@ async def test_events_that_the_daemon_has_dropped_are_one_gap(client, tmp_path):
         assert await take(client.events(5_000), 3) == [("restart", 0), ("gap", 509), ("", 510)]
 
 
-@pytest.mark.parametrize("has_run", [True, False], ids=["within one second", "release 0.4"])
-async def test_a_restart_is_noticed_even_if_the_new_numbers_are_higher(client, tmp_path, has_run):
+async def test_a_restart_is_noticed_even_if_the_new_numbers_are_higher(client, tmp_path):
     old, new, events = Log(), Log(), client.events(interval=0.01)
     old.write(1)
     new.write(3)
 
-    async with old.served(tmp_path / "s", "2027-01-04T09:00:00Z", has_run=has_run):
+    async with old.served(tmp_path / "s", "1"):
         assert await take(events, 1) == [("", 1)]
     with trio.move_on_after(0.1):  # it waits for the daemon
         pytest.fail(await anext(events))
-    async with new.served(tmp_path / "s", "2027-01-04T09:00:07Z", has_run=has_run):
+    async with new.served(tmp_path / "s", "2"):
         assert await take(events, 4) == [("restart", 0), ("", 1), ("", 2), ("", 3)]
 
 

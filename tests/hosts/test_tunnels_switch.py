@@ -46,11 +46,8 @@ from ringipam.model.lease import TUNNEL
 sys.path.insert(0, str(Path(__file__).parent.parent / "releases"))
 
 from daemons import until, warnings
-from release import Release
 
 pytestmark = MARKS
-
-RELEASE_0_4 = "aa07e0e"
 
 
 class Ring(NamedTuple):
@@ -275,22 +272,6 @@ def test_a_ring_without_ipv6_fits_its_tunnels_into_a_vpn_of_1280_bytes(tmp_path:
         assert first.tunnels()["mtu"] == 1_200
         counters = first.run("nstat --ignore --noupdate --zeros IpFragCreates")
         assert counters.split()[2] == "0", counters
-
-
-def test_the_tunnels_stay_off_with_a_host_of_release_0_4(tmp_path: Path) -> None:
-    with tunnel_lab(tmp_path, 2) as lab:
-        new, old = lab.hosts
-        old.program = Release(RELEASE_0_4, tmp_path).program
-        found_ring(lab.hosts)
-        ring = Ring(lab, lab.hosts, list(map(start_container, lab.hosts)))
-        await_direct(ring)
-
-        status, said = new.fails("tunnels", "on")
-
-        assert status
-        assert re.search("the tunnels stay off: .*h2.*upgrade", said, re.IGNORECASE), said
-        assert new.tunnels()["state"] == "off"
-        await_direct(ring)
 
 
 # ── a ring with tunnels loses a range and its hosts ──────────────────────────────────────────────

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -10,7 +9,6 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-import dns
 import pytest
 from debians import MARKS, ROUTER, Debian, Lan, System, build_package, two_hosts
 from lab import entering
@@ -21,7 +19,6 @@ from packages.machine import next_release
 sys.path.insert(0, str(Path(__file__).parents[1] / "releases"))
 
 from daemons import until
-from release import Release
 
 pytestmark = [*MARKS, pytest.mark.feature("setup", "routes", "dns", "podman", "networks")]
 BOTH_ENGINES = System(
@@ -148,7 +145,7 @@ def test_after_a_trial_and_setup_both_engines_find_all_names_also_during_an_upgr
         assert host.run("find /etc/systemd/system /run -maxdepth 1 -name 'ringipam*'") == ""
 
 
-def test_an_earlier_podman_network_gets_the_server_and_release_0_4_starts_again(lan: Lan, tmp_path: Path) -> None:
+def test_an_earlier_podman_network_gets_the_server(lan: Lan) -> None:
     host, _ = lan.hosts
     host.run("ringipam setup --yes; ringipam podman create web; ringipam setup --yes --dns")
     until("status names the API", lambda: "--read-podman-api" in str(host.warnings()))
@@ -157,20 +154,3 @@ def test_an_earlier_podman_network_gets_the_server_and_release_0_4_starts_again(
     host.run(advice.split("run `")[-1].partition("`")[0])
     assert "169.254.53.53" in host.run("podman network inspect web")
     assert "--dns 169.254.53.53" in host.run("ringipam network create shop; ringipam podman create shop --pool shop")
-
-    libraries = host.run("cat /usr/lib/ringipam/current.pth")
-    shutil.copytree(Release("aa07e0e", tmp_path).source / "ringipam", host.machine.path(f"{libraries}/other"))
-    shutil.copytree(Path(dns.__file__).parent, host.machine.path(f"{libraries}/dns"))  # 0.4 depends on it
-    swap = f"cd {libraries}; mv ringipam was; mv other ringipam; mv was other"
-    kept = "systemctl show --value -p NFileDescriptorStore ringipam"
-
-    # pip leaves the unit as it is.
-    assert host.run(kept) == "2"
-    host.run(f"{swap}; systemctl restart ringipam || true")
-    until("0.4 runs", lambda: host.succeeds("systemctl is-active ringipam && ringipam dns list"), 60)
-    assert "only_local" not in host.run("ringipam dns list --json")
-
-    # The package brings its own.
-    assert host.run(f"{swap}; systemctl restart ringipam; {kept}") == "2"
-    host.run(f"{swap}; cp ringipam/systemd/ringipam.service /usr/lib/systemd/system; systemctl daemon-reload")
-    assert "only_local" not in host.run("systemctl restart ringipam; ringipam dns list --json")

@@ -1,6 +1,6 @@
 """Adds a release: `add.py COMMIT` stores its source, its data, and programs written for it.
 
-The programs are those of the release before, as a start. They must pass with the new one.
+The programs move over from the release before, as a start. They must pass with the new one.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 
-from release import HERE, RELEASES, SOURCE
+from release import HERE, LATEST, SOURCE
 
 PATHS = ("ringipam", "docs/integrating.md", "docs/examples", "pyproject.toml")
 SIMULATOR = ("ringipam_sim", "sim")
@@ -34,8 +34,7 @@ def main(commit: str) -> None:
     folder.mkdir(exist_ok=True)
     (folder / SOURCE).write_bytes(lzma.compress(archive(whole), preset=9))
     if not (folder / "programs").exists():
-        last = max(set(RELEASES) - {name}, key=lambda one: int(git("show", "-s", "--format=%ct", one)))
-        shutil.copytree(HERE / last / "programs", folder / "programs")
+        shutil.move(HERE / LATEST / "programs", folder / "programs")
     for tool in ("write_data.py", "programs.py"):
         subprocess.run([sys.executable, HERE / tool, name], check=True)
 

@@ -53,28 +53,17 @@ class Users:
         self.run("sh", "-x", "commands.sh")
         self.run(sys.executable, "clients.py")
         self.run(sys.executable, "plain_http.py")
-        self._run_if_present("typed.py")
+        self.run(sys.executable, "typed.py")
 
     def embed(self) -> None:
         self.run(sys.executable, "embedded.py", str(self.directory))
 
     def simulate(self) -> None:
-        self._run_if_present("simulated.py")
-
-    def _run_if_present(self, program: str) -> None:
-        """Releases before 0.4 have no types and no simulator."""
-        if (self.directory / program).exists():
-            self.run(sys.executable, program)
+        self.run(sys.executable, "simulated.py")
 
     def run_container(self) -> None:
         """Run a runtime like that of docs/integrating.md. Needs root."""
-        if (self.directory / "guests.py").exists():
-            self.run(*WITH_OWN_NAMESPACES, MOUNT, "sh", sys.executable, "guests.py")
-            return
-        runtime = str(self.release.source / "docs/examples/nsrun.py")
-        shown = ("ip", "address", "show", "eth0")
-        seen = self.run(*WITH_OWN_NAMESPACES, MOUNT, "sh", sys.executable, runtime, "web", *shown)
-        assert "inet 10.32.0." in seen, seen
+        self.run(*WITH_OWN_NAMESPACES, MOUNT, "sh", sys.executable, "guests.py")
 
 
 def main(commit: str) -> None:

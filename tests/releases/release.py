@@ -1,4 +1,4 @@
-"""The released versions of ringipam. Each has a folder here with its source, its data, and programs written for it."""
+"""The releases of ringipam. Each has a folder here with its data. The latest also has its source and programs."""
 
 from __future__ import annotations
 
@@ -61,7 +61,9 @@ class Release:
         return {**os.environ, "PYTHONPATH": str(self.source)}
 
 
-RELEASES = sorted(path.parent.name for path in HERE.glob(f"*/{SOURCE}"))
+RELEASES = sorted(path.parent.name for path in HERE.glob("*/data.tar.xz"))
 """The commits of all releases."""
-COMPATIBLE = [commit for commit in RELEASES if commit != "a8de303"]
-"""Those that form one ring with today's code: all but release 0.1."""
+FIRST = "a8de303"
+"""Release 0.1. Its source stays, as the tests of its migration run it."""
+LATEST = "b628850"
+"""The release whose programs must go on working, and whose hosts form one ring with today's."""

@@ -9,7 +9,7 @@ import tarfile
 
 import pytest
 from add import archive
-from release import HERE, RELEASES, SOURCE
+from release import FIRST, HERE, LATEST, SOURCE
 
 
 def files(source: bytes) -> dict[str, bytes | None]:
@@ -18,7 +18,7 @@ def files(source: bytes) -> dict[str, bytes | None]:
         return {name: None if content is None else content.read() for name, content in entries.items()}
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", [FIRST, LATEST])
 def test_an_archive_has_the_source_of_its_commit(release: str) -> None:
     stored = lzma.decompress((HERE / release / SOURCE).read_bytes())
     with tarfile.open(fileobj=io.BytesIO(stored)) as opened:

@@ -1,4 +1,4 @@
-"""The data of a release serves today's code, and afterwards that release again (docs/operations/upgrade.md)."""
+"""The data of every release serve today's code. The latest release can take them back (docs/operations/upgrade.md)."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import socket
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
+from importlib.metadata import version
 from pathlib import Path
 from secrets import token_hex
 from typing import Any
@@ -17,11 +18,13 @@ from typing import Any
 import pytest
 from daemons import until
 from lab import run
-from release import COMPATIBLE, Release
+from release import FIRST, HERE, LATEST, RELEASES, Release
 from support.releases import with_features
 from write_data import Host, ask, running, schema
 
 TODAY = (sys.executable, "-m", "ringipam")
+WITHOUT_MIGRATION = [commit for commit in RELEASES if commit != FIRST]
+"""test_migration.py has the data of the first release."""
 
 
 def free_endpoints(count: int) -> list[str]:
@@ -61,18 +64,15 @@ def known_part(found: Any, expected: Any) -> Any:
     return found
 
 
-def compare(hosts: Sequence[Host], release: Release, *, kept_for_devices: bool = False) -> None:
-    """Check that the hosts have every lease, the whole plan and the same ring.
-
-    Today all hosts keep the addresses of devices. Release 0.2 then shows these as users, not as leases of one host.
-    """
+def compare(hosts: Sequence[Host], release: Release) -> None:
+    """Check that the hosts have every lease, the whole plan and the same ring."""
     until("all hosts are ready", lambda: all(host.is_ready(len(hosts) - 1) for host in hosts), 60)
     for host in hosts:
         expected = release.expected[host.name]
         (ring,) = expected["rings"]
-        check(host.json("list")["leases"], expected["leases"], new="class" if kept_for_devices else "")
+        check(host.json("list")["leases"], expected["leases"])
         check(ask(host.socket, "/v1/machines")["machines"], expected["machines"])
-        check(ask(host.socket, "/v1/status"), ring["status"], new="leases" if kept_for_devices else "")
+        check(ask(host.socket, "/v1/status"), ring["status"])
         check(ask(host.socket, "/v1/peers")["peers"], ring["peers"], new="address")
         assert host.json("export")["plan"] == expected["plan"]
         assert ask(host.socket, "/v1/conflicts")["conflicts"] == ring["conflicts"] == []
@@ -99,10 +99,27 @@ def inside(commit: str) -> Iterator[tuple[str, ...]]:
         run("ip", "netns", "delete", name)
 
 
-@pytest.mark.parametrize("commit", with_features(COMPATIBLE))
-def test_the_data_of_a_release_serves_today_and_then_that_release_again(
-    tmp_path: Path, commit: str, inside: tuple[str, ...]
-) -> None:
+def test_every_release_before_this_one_has_its_data_tested() -> None:
+    page = (HERE.parents[1] / "docs/operations/upgrade.md").read_text()
+    commits = dict(re.findall(r"^\| 0\.(\d+) \| `(\w+)` \|", page, re.MULTILINE))
+    today = int(version("ringipam").split(".")[1])
+
+    assert list(commits) == [str(number) for number in range(1, today)]
+    assert set(commits.values()) == {FIRST, *WITHOUT_MIGRATION}
+    assert commits[str(today - 1)] == LATEST
+
+
+@pytest.mark.parametrize("commit", with_features(WITHOUT_MIGRATION))
+def test_the_data_of_a_release_open_whole(tmp_path: Path, commit: str, inside: tuple[str, ...]) -> None:
+    release = Release(commit, tmp_path)
+    hosts = hosts_of(release, (*inside, *TODAY))
+
+    with running(hosts):
+        compare(hosts, release)
+
+
+@pytest.mark.parametrize("commit", with_features([LATEST]))
+def test_the_latest_release_takes_its_data_back(tmp_path: Path, commit: str, inside: tuple[str, ...]) -> None:
     release = Release(commit, tmp_path)
     hosts = hosts_of(release, (*inside, *TODAY))
     before = {schema(host.data) for host in hosts}
@@ -112,7 +129,7 @@ def test_the_data_of_a_release_serves_today_and_then_that_release_again(
     downgraded = hosts_of(release, (*inside, *release.program))
     if {schema(host.data) for host in hosts} == before:
         with running(downgraded):
-            compare(downgraded, release, kept_for_devices=commit == "65d34e1")
+            compare(downgraded, release)
     else:
         for host in downgraded:
             assert re.search("a newer ringipam wrote it .*: install the newer one", host.refuses())

@@ -1,4 +1,4 @@
-"""Programs written for a release do the same with today's daemon and library as with their own."""
+"""Programs written for the latest release do the same with today's daemon and library as with their own."""
 
 from __future__ import annotations
 
@@ -12,34 +12,32 @@ from typing import Any
 
 import pytest
 from programs import OWN, SOCKET, TODAY, Users
-from release import HERE, RELEASES, Release
-from support.releases import with_features
+from release import HERE, LATEST, Release
+from support.releases import ADDED
 from surface import launched
+
+pytestmark = pytest.mark.feature(
+    *("by_routes", "routes", "virtual", "spares", "machines", "importing", "page"), *ADDED[LATEST]
+)
 
 PRINT_SCHEMA = """
 from msgspec import defstruct, json
 
 from ringipam import Client  # loads the features, which add their tables
+from ringipam.model import plan
 
-try:
-    from ringipam.model import plan
-except ImportError:  # release 0.2
-    from ringipam import plan
-
-tables = [(name, table.form) for name, table in getattr(plan, "TABLES", {}).items()]
+tables = [(name, table.form) for name, table in plan.TABLES.items()]
 print(json.encode(json.schema(defstruct("File", tables, bases=(plan.Plan,), kw_only=True))).decode())
 """
 
 
 @pytest.fixture(scope="module")
-def releases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Release]:
-    return {commit: Release(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
+def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    return Release(LATEST, tmp_path_factory.mktemp(LATEST))
 
 
-@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "page")
-@pytest.mark.parametrize("commit", with_features(RELEASES))
-def test_programs_go_on_working(releases: dict[str, Release], tmp_path: Path, commit: str) -> None:
-    users = Users(releases[commit], tmp_path, TODAY, TODAY)
+def test_programs_go_on_working(release: Release, tmp_path: Path) -> None:
+    users = Users(release, tmp_path, TODAY, TODAY)
 
     with launched(tmp_path, users.daemon, SOCKET):
         users.use_daemon()
@@ -47,18 +45,15 @@ def test_programs_go_on_working(releases: dict[str, Release], tmp_path: Path, co
     users.simulate()
 
 
-@pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "page")
-@pytest.mark.parametrize("commit", with_features(RELEASES))
-def test_clients_of_a_release_can_ask_todays_daemon(releases: dict[str, Release], tmp_path: Path, commit: str) -> None:
-    users = Users(releases[commit], tmp_path, OWN, TODAY)
+def test_clients_of_the_release_can_ask_todays_daemon(release: Release, tmp_path: Path) -> None:
+    users = Users(release, tmp_path, OWN, TODAY)
 
     with launched(tmp_path, users.daemon, SOCKET):
         users.run(sys.executable, "clients.py")
 
 
-@pytest.mark.parametrize("commit", with_features(path.parts[-3] for path in HERE.glob("*/programs/typed.py")))
-def test_a_typed_program_still_passes_mypy(tmp_path: Path, commit: str) -> None:
-    program = HERE / commit / "programs/typed.py"
+def test_a_typed_program_still_passes_mypy(tmp_path: Path) -> None:
+    program = HERE / LATEST / "programs/typed.py"
     command = [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", f"--cache-dir={tmp_path}", program]
 
     done = subprocess.run(command, cwd=HERE.parents[1], capture_output=True, text=True, check=False, timeout=300)
@@ -67,17 +62,14 @@ def test_a_typed_program_still_passes_mypy(tmp_path: Path, commit: str) -> None:
 
 
 @pytest.mark.root
-@pytest.mark.parametrize("commit", with_features(RELEASES))
-def test_the_documented_runtime_goes_on_working(releases: dict[str, Release], tmp_path: Path, commit: str) -> None:
-    users = Users(releases[commit], tmp_path, TODAY, TODAY)
+def test_the_documented_runtime_goes_on_working(release: Release, tmp_path: Path) -> None:
+    users = Users(release, tmp_path, TODAY, TODAY)
 
     with launched(tmp_path, users.daemon, SOCKET):
         users.run_container()
 
 
-@pytest.mark.parametrize("commit", [path.parent.parent.name for path in HERE.glob("*/programs/plan.toml")])
-def test_the_plan_uses_every_setting_of_its_release(releases: dict[str, Release], commit: str) -> None:
-    release = releases[commit]
+def test_the_plan_uses_every_setting_of_its_release(release: Release) -> None:
     done = subprocess.run(
         [sys.executable, "-P", "-c", PRINT_SCHEMA], env=release.environment, stdout=subprocess.PIPE, check=True
     )

@@ -1,4 +1,4 @@
-"""Three hosts are upgraded one by one from an earlier release, and put back, while clients use them all the time."""
+"""Three hosts are upgraded one by one from the latest release, and put back, while clients use them all the time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from http.client import HTTPException
 from pathlib import Path
 
 import pytest
-from release import COMPATIBLE, Release
+from release import LATEST, Release
 from write_data import schema
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
@@ -52,9 +52,7 @@ class Upgradable(Host):
         return run(*self.program, *arguments, "--socket", str(self.socket), check=check).strip()
 
     def restart(self, program: tuple[str, ...]) -> None:
-        status = self.stop()
-        # Release 0.2 ends with an error if a client connects just as it stops.
-        assert status == 0 or ("65d34e1" in " ".join(self.program) and "closed epoll object" in self.log), self.log
+        assert self.stop() == 0, self.log
         self.program = program
         self.launch(*self.lab.peers_of(self))
 
@@ -138,9 +136,8 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
 
 
 @pytest.mark.feature("virtual")
-@pytest.mark.parametrize("commit", COMPATIBLE)
-def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path, commit: str) -> None:
-    old = Release(commit, tmp_path).program
+def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path) -> None:
+    old = Release(LATEST, tmp_path).program
     hosts: list[Upgradable] = lab.hosts  # type: ignore[assignment]
     for host in hosts:
         host.program = old

@@ -16,13 +16,13 @@ import sys
 import tarfile
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-from release import RELEASES, Release
+from release import FIRST, Release
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
 
@@ -267,7 +267,7 @@ def _held(host: Host) -> View:
     return {"options": host.options, "leases": host.json("list")["leases"], "released": host.released}
 
 
-# ── 65d34e1 ──────────────────────────────────────────────────────────────────────────────────────
+# ── the latest release: a plan, and leases of all classes ─────────────────────────────────────────
 
 PLAN = """
 [pool.pods]
@@ -345,17 +345,9 @@ def _lease_all_classes(host: Host, other: str) -> None:
     docker_block(host, v6=False)
 
 
-def write_65d34e1(
-    release: Release,
-    directory: Path,
-    more: Callable[[Host], None] = lambda _: None,
-    finish: Callable[[Sequence[Host]], None] = lambda _: None,
-    views: Sequence[str] = (),
-) -> View:
-    """Three hosts with one ring for both families, and a plan.
-
-    For later releases, each host also does `more`, and then all do `finish`. The answers to `views` are recorded.
-    """
+def write_latest(release: Release, directory: Path) -> View:
+    """Three hosts with one ring for both families, and a plan."""
+    _leave_the_machines_network()
     excluded = ("10.32.0.3", "10.32.0.6", "fd00:32::3", "fd00:32::6")
     options = ("--iprange", "10.32.0.0/20", "--iprange", "fd00:32::/64", "--exclude", *excluded, "--routes", "off")
     tags = ("core", "edge", "core")
@@ -372,29 +364,38 @@ def write_65d34e1(
             until(f"{host.name} has the plan", lambda host=host: host.json("export")["plan"], WAIT_S)  # type: ignore[misc]
         for host, other in zip(hosts, ("h2", "h3", "h1"), strict=True):
             _lease_all_classes(host, other)
-            more(host)
+            _add_notes(host)
         hosts[1].cli("allocate", "proxy", "--pool", "public")
         hosts[0].cli("claim", "excluded", "10.32.0.3/20")
         user = hosts[0].cli("lookup", "--user", "h1-user").split()[0].partition("/")[0]
         hosts[2].cli("machine", "attach", "h2-machine", user)
-        finish(hosts)
+        _share_and_close(hosts)
+        _add_network_and_tunnels(hosts)
+        _connect_guest(release, hosts[-1])
         settle(hosts, "")
         for host in hosts:
             for address in host.cli("lookup", f"{host.name}-c1").split():
                 host.release(f"{host.name}-c1", address.partition("/")[0])
-        return {
+        written = {
             host.name: {
                 **_held(host),
                 "rings": [seen_by(host)],
                 "plan": host.json("export")["plan"],
                 "machines": host.json("machine", "list")["machines"],
-                **({"views": {target: ask(host.socket, target) for target in views}} if views else {}),
+                "views": _views(host),
             }
             for host in hosts
         }
+    subprocess.run(["ip", "link", "delete", "ringipam-6783"], check=True)  # ends wireguard-go
+    return written
 
 
-# ── 6d3012d ──────────────────────────────────────────────────────────────────────────────────────
+def _views(host: Host) -> View:
+    stored = {target: {field: ask(host.socket, target)[field]} for target, field in STORED_FIELDS.items()}
+    return {target: ask(host.socket, target) for target in VIEWS} | stored
+
+
+# ── notes ─────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _add_notes(host: Host) -> None:
@@ -406,11 +407,7 @@ def _add_notes(host: Host) -> None:
     host.cli("claim", f"{name}-kept", host.cli("allocate", f"{name}-kept"))
 
 
-def write_6d3012d(release: Release, directory: Path) -> View:
-    return write_65d34e1(release, directory, _add_notes)
-
-
-# ── aa07e0e ──────────────────────────────────────────────────────────────────────────────────────
+# ── tenants, names, kept addresses and closed ranges ──────────────────────────────────────────────
 
 TABLES = """
 [pool.acme]
@@ -497,12 +494,7 @@ def _share_and_close(hosts: Sequence[Host]) -> None:
     _close_ranges(hosts[0])
 
 
-def write_aa07e0e(release: Release, directory: Path) -> View:
-    """The data of release 0.3, with tenants, tokens, leased names, kept addresses and ranges that are closed."""
-    return write_65d34e1(release, directory, _add_notes, _share_and_close, VIEWS)
-
-
-# ── f61d392 ──────────────────────────────────────────────────────────────────────────────────────
+# ── a network, tunnels and a guest ────────────────────────────────────────────────────────────────
 
 NEW_NETWORK_NAMESPACE = 0x40000000
 STORED_FIELDS = {"/v1/networks": "networks", "/v1/tunnels": "state"}
@@ -526,6 +518,7 @@ def _restart(host: Host, hosts: Sequence[Host], *options: str) -> None:
 def _add_network_and_tunnels(hosts: Sequence[Host]) -> None:
     """The last host begins to keep routes. So it can lease an address in a network, and has a tunnel."""
     routing = hosts[-1]
+    routing.options = (*routing.options, "--routes", "direct")
     _restart(routing, hosts, "--routes", "direct")
     routing.cli("range", "add", "10.56.0.0/22", "--yes")
     routing.cli("network", "create", "staging", "--subnet", "10.56.1.0/24")
@@ -533,29 +526,6 @@ def _add_network_and_tunnels(hosts: Sequence[Host]) -> None:
     routing.cli("tunnels", "on", "--force", "--timeout", "5")
     until("the tunnel has its addresses", lambda: len(routing.json("tunnels")["addresses"]) == 2, WAIT_S)
 
-
-def _write_with_routes(release: Release, directory: Path, last: Callable[[Sequence[Host]], None]) -> View:
-    """The data of release 0.4, with a network and tunnels. `last` is called while the last host keeps routes."""
-
-    def finish(hosts: Sequence[Host]) -> None:
-        _share_and_close(hosts)
-        _add_network_and_tunnels(hosts)
-        last(hosts)
-
-    _leave_the_machines_network()
-    hosts = write_65d34e1(release, directory, _add_notes, finish, (*VIEWS, *STORED_FIELDS))
-    for host in hosts.values():
-        for target, field in STORED_FIELDS.items():
-            host["views"][target] = {field: host["views"][target][field]}
-    return hosts
-
-
-def write_f61d392(release: Release, directory: Path) -> View:
-    """The last host gives up its routes again, and with them the leases of its tunnel."""
-    return _write_with_routes(release, directory, lambda hosts: _restart(hosts[-1], hosts))
-
-
-# ── b628850 ──────────────────────────────────────────────────────────────────────────────────────
 
 CONNECT_GUEST = """
 import sys
@@ -566,27 +536,11 @@ with Client(sys.argv[1]) as client:
 """
 
 
-def write_b628850(release: Release, directory: Path) -> View:
-    """The last host keeps its routes, and so the leases of its tunnel. It also has a guest in the network."""
-
-    def connect_guest(hosts: Sequence[Host]) -> None:
-        routing = hosts[-1]
-        routing.options = (*routing.options, "--routes", "direct")
-        subprocess.run([sys.executable, "-P", "-c", CONNECT_GUEST, routing.socket], env=release.environment, check=True)
-
-    return _write_with_routes(release, directory, connect_guest)
+def _connect_guest(release: Release, host: Host) -> None:
+    subprocess.run([sys.executable, "-P", "-c", CONNECT_GUEST, host.socket], env=release.environment, check=True)
 
 
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────
-
-WRITERS = {
-    "a8de303": write_a8de303,
-    "65d34e1": write_65d34e1,
-    "6d3012d": write_6d3012d,
-    "aa07e0e": write_aa07e0e,
-    "f61d392": write_f61d392,
-    "b628850": write_b628850,
-}
 
 
 def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
@@ -600,7 +554,8 @@ def write(commit: str) -> None:
     with tempfile.TemporaryDirectory(prefix="ri") as temporary:
         directory = Path(temporary)
         release = Release(commit, directory)
-        hosts = WRITERS[commit](release, directory)
+        writer = write_a8de303 if commit == FIRST else write_latest
+        hosts = writer(release, directory)
         with tarfile.open(release.folder / "data.tar.xz", "w:xz") as archive:
             for name in hosts:
                 archive.add(directory / name, name, filter=_anonymous)
@@ -609,6 +564,6 @@ def write(commit: str) -> None:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 2 or sys.argv[1] not in WRITERS:
-        sys.exit(f"usage: write_data.py {'|'.join(RELEASES)}")
+    if len(sys.argv) != 2:
+        sys.exit("usage: write_data.py COMMIT")
     write(sys.argv[1])

@@ -1,4 +1,4 @@
-"""Hosts of an earlier release and of today's code form one ring, and are upgraded and downgraded one by one."""
+"""Hosts of the release before and of today's code form one ring, and are upgraded and downgraded one by one."""
 
 from __future__ import annotations
 
@@ -27,18 +27,12 @@ from sim.runs.run import Plan as RunPlan
 from sim.runs.run import Run, run
 from sim.runs.saved import load
 from sim.world.cluster import World
-from sim.world.releases import ARCHIVES, DOWNGRADES, ReleasedPeer, released
-from tests.releases.release import COMPATIBLE
+from sim.world.releases import ARCHIVE, DOWNGRADES, ReleasedPeer, released
+from tests.releases.release import LATEST
 from tests.sim.conftest import Planting
 
 
-@pytest.fixture(params=ARCHIVES)
-def archive(request: pytest.FixtureRequest) -> str:
-    """The source of each release in turn."""
-    return ARCHIVES[request.param]
-
-
-def mixed_world(archive: str, hosts: str, *, dial: dict[str, list[str]] | None = None) -> World:
+def mixed_world(hosts: str, *, dial: dict[str, list[str]] | None = None) -> World:
     """A ring of hosts h1, h2 and so on. `hosts` has an "r" for each one of the release, and a "t" for today's."""
     names = [f"h{number}" for number in range(1, len(hosts) + 1)]
     world = World(
@@ -46,7 +40,7 @@ def mixed_world(archive: str, hosts: str, *, dial: dict[str, list[str]] | None =
         init=lambda name: "alone" if name == "h1" else "observer",
         dial=dial.__getitem__ if dial else None,
         linked=dial,
-        released=released(archive),
+        released=released(ARCHIVE),
         start=False,
     )
     for host, release in zip(world.hosts.values(), hosts, strict=True):
@@ -61,28 +55,23 @@ def mixed_world(archive: str, hosts: str, *, dial: dict[str, list[str]] | None =
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_hosts_change_their_release_one_by_one_under_load_and_faults(archive: str, seed: int) -> None:
-    result = run(RunPlan(seed, hosts=4, seconds=40, copies=2, released=archive))
+def test_hosts_change_their_release_one_by_one_under_load_and_faults(seed: int) -> None:
+    result = run(RunPlan(seed, hosts=4, seconds=40, copies=2, released=ARCHIVE))
 
     assert result.violation is None, f"{result.violation}\n{result.details}"
     assert result.marks["a host was upgraded"]
     assert result.marks["a host was downgraded"]
 
 
-@pytest.mark.parametrize(
-    ("options", "release"), [("--seed 1", "0.4"), ("--seed 3", "0.2"), ("--seed 4", "0.5"), ("0.3 --seed 1", "0.3")]
-)
-def test_a_mixed_run_can_be_saved_and_replayed(
-    options: str, release: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_mixed_run_can_be_saved_and_replayed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "run.json"
 
-    assert main(["run", "--mixed", *options.split(), "--nodes", "3", "--seconds", "10", "--save", str(file)]) == 0
+    assert main(["run", "--mixed", "--seed", "1", "--nodes", "3", "--seconds", "10", "--save", str(file)]) == 0
     digest = capsys.readouterr().out.splitlines()[-1]
     assert main(["replay", str(file)]) == 0
 
     assert capsys.readouterr().out.splitlines()[-1] == digest
-    assert load(file).released == ARCHIVES[release]
+    assert load(file).released == ARCHIVE
 
 
 def test_a_campaign_continues_only_a_log_of_the_same_releases(
@@ -92,34 +81,34 @@ def test_a_campaign_continues_only_a_log_of_the_same_releases(
 
     assert main(["campaign", "--seeds", "0..0", *small, "--mixed"]) == 0
     assert main(["campaign", "--seeds", "1..2", *small, "--mixed"]) == 0
-    assert main(["campaign", "--seeds", "0..1", *small, "--mixed", "0.3"]) == 2
+    assert main(["campaign", "--seeds", "0..1", *small]) == 2
     assert "the log of another campaign" in capsys.readouterr().err
 
 
-def test_the_simulator_has_every_release_that_forms_one_ring_with_today() -> None:
-    assert sorted(Path(archive).parent.name for archive in ARCHIVES.values()) == COMPATIBLE
+def test_the_simulator_has_the_latest_release() -> None:
+    assert Path(ARCHIVE).parent.name == LATEST
 
 
-def test_hosts_can_go_back_while_the_schema_is_the_same(archive: str) -> None:
-    assert DOWNGRADES is (released(archive).module("node.store.schema").VERSION == schema.VERSION)
+def test_hosts_can_go_back_while_the_schema_is_the_same() -> None:
+    assert DOWNGRADES is (released(ARCHIVE).module("node.store.schema").VERSION == schema.VERSION)
 
 
 # ── hosts of the release run its own core ────────────────────────────────────────────────────────
 
 
-def test_a_defect_of_today_does_not_reach_hosts_of_the_release(archive: str, plant: Planting) -> None:
+def test_a_defect_of_today_does_not_reach_hosts_of_the_release(plant: Planting) -> None:
     plant("donor-keeps-what-it-grants")
     today, other = (Run(RunPlan(2, hosts=3, seconds=10, copies=2)) for _ in range(2))
     for host in other.world.hosts.values():
-        host.core = released(archive)
+        host.core = released(ARCHIVE)
 
     assert (today.complete().violation or "").startswith("NoAddressPossessedTwice")
     assert other.complete().violation is None
     assert {type(host.peer) for host in other.world.hosts.values()} == {ReleasedPeer}
 
 
-def test_no_module_of_the_release_uses_one_of_today(archive: str) -> None:
-    core = released(archive)
+def test_no_module_of_the_release_uses_one_of_today() -> None:
+    core = released(ARCHIVE)
     peer = core.module("core.peer")
 
     assert peer.Peer.__module__ == f"{core.package}.core.peer"
@@ -127,8 +116,8 @@ def test_no_module_of_the_release_uses_one_of_today(archive: str) -> None:
 
 
 @pytest.mark.feature("machines")
-def test_hosts_of_the_release_run_the_rules_of_its_features(archive: str) -> None:
-    world = mixed_world(archive, "rt")
+def test_hosts_of_the_release_run_the_rules_of_its_features() -> None:
+    world = mixed_world("rt")
 
     submit(world, "h1", import_module("ringipam.features.machines.requests").PutMachine("nas", "02:00:5e:10:00:01"))
     world.run_for(5_000)
@@ -138,7 +127,7 @@ def test_hosts_of_the_release_run_the_rules_of_its_features(archive: str) -> Non
     assert "02:00:5e:10:00:01" in peer.shared.contents["machine/nas"]
 
 
-def test_a_new_kind_of_message_is_ignored_by_the_release(archive: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_new_kind_of_message_is_ignored_by_the_release(monkeypatch: pytest.MonkeyPatch) -> None:
     """As if today's code had a new protocol, in which another message took the place of `Offer`."""
 
     def newer(message: Message) -> bytes:
@@ -149,7 +138,7 @@ def test_a_new_kind_of_message_is_ignored_by_the_release(archive: str, monkeypat
         return payload[:1] + b"\x7f" + payload[2:] if is_offer else payload
 
     monkeypatch.setattr(sim.world.releases, "encode", newer)
-    world = mixed_world(archive, "trt")
+    world = mixed_world("trt")
     submit(world, "h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
     world.run_for(10_000)
 
@@ -186,18 +175,16 @@ def _plain(node: Any, named: dict[str, Any]) -> Any:
     return {name: _plain(one, named) for name, one in node.items() if name not in ("$defs", "title", "description")}
 
 
-def test_documents_of_the_address_plan_have_exactly_the_fields_of_release_0_2() -> None:
-    """A new setting needs a document of another kind, as 0.2 ignores a pool or group with an unknown field."""
-    theirs = released(ARCHIVES["0.2"]).module("model.plan")
-    expected = fields(theirs.Pool)
-    expected["properties"]["settle"]["default"] = plan.SETTLE_S  # new documents name it
-    assert fields(Pool) == expected
+def test_documents_of_the_address_plan_have_exactly_the_fields_of_the_release() -> None:
+    """A new setting needs a document of another kind, as the release ignores a pool or group with an unknown field."""
+    theirs = released(ARCHIVE).module("model.plan")
+    assert fields(Pool) == fields(theirs.Pool)
     assert fields(Group) == fields(theirs.Group)
     assert fields(NewerPool) != fields(Pool)
 
 
-def test_a_host_of_the_release_applies_a_plan(archive: str) -> None:
-    world = mixed_world(archive, "rt")
+def test_a_host_of_the_release_applies_a_plan() -> None:
+    world = mixed_world("rt")
 
     submit(world, "h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
     world.run_for(5_000)
@@ -205,20 +192,12 @@ def test_a_host_of_the_release_applies_a_plan(archive: str) -> None:
     assert [[*host.peer.shared.plan.pool] for host in world.hosts.values()] == [["pods"]] * 2
 
 
-def test_release_0_2_waits_as_long_for_routes_although_its_default_is_shorter() -> None:
-    world = mixed_world(ARCHIVES["0.2"], "rt")
-    submit(world, "h2", Apply(Plan({"edge": Pool("10.60.0.0/24", unique_by="routes")})))
-    world.run_for(5_000)
-
-    assert [host.peer.shared.plan.pool["edge"].settle for host in world.hosts.values()] == [plan.SETTLE_S] * 2
-
-
 @pytest.mark.parametrize("shelf", [0, 3])
 def test_the_release_issues_addresses_of_an_unmanaged_pool_with_a_new_field(
-    archive: str, shelf: int, monkeypatch: pytest.MonkeyPatch
+    shelf: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(plan, "Pool", NewerPool)
-    world = mixed_world(archive, "rt")
+    world = mixed_world("rt")
     submit(world, "h2", Apply(Plan({"pods": NewerPool("10.0.0.0/24", managed=False, shelf=shelf)})))
     world.run_for(5_000)
     peers = [host.peer for host in world.hosts.values()]
@@ -232,9 +211,9 @@ def test_the_release_issues_addresses_of_an_unmanaged_pool_with_a_new_field(
         refusal(world, "h1", allocation, OutOfRangeError, "is not managed")
 
 
-def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on(archive: str) -> None:
+def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on() -> None:
     """h3 is linked with h2 only, which runs the release."""
-    world = mixed_world(archive, "trt", dial={"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]})
+    world = mixed_world("trt", dial={"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]})
     world.crash("h3")
     submit(world, "h1", Apply(NewerPlan()))
     world.run_for(5_000)

@@ -22,7 +22,7 @@ from sim.runs.run import Plan, Run, run
 from sim.runs.saved import load, save
 from sim.shrink.shrink import shrink
 from sim.world.cluster import World
-from sim.world.releases import archive_for
+from sim.world.releases import ARCHIVE
 
 STRICT = Plan(7, copies=2, features=True, strict=True)
 SHORT = replace(STRICT, hosts=3, seconds=26, only=())
@@ -49,7 +49,7 @@ def test_strict_seeds_draw_tier_a_only() -> None:
 
 
 def test_a_ring_of_two_releases_can_have_the_faults_of_tier_a_only() -> None:
-    plans = [Plan(seed, faults="tier-a", released=archive_for(seed)) for seed in range(30)]
+    plans = [Plan(seed, faults="tier-a", released=ARCHIVE) for seed in range(30)]
 
     assert not [kind for plan in plans for kind in of_tier_b(plan)]
 

@@ -12,7 +12,7 @@ from ringipam.core.recovery.replication import COPY_INTERVAL_MS
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.lease import Lease
 from sim.world.cluster import World
-from sim.world.releases import ARCHIVES, released
+from sim.world.releases import ARCHIVE, released
 from support.verbs import answer, until
 
 SOON_MS = COPY_INTERVAL_MS + 600
@@ -62,9 +62,9 @@ def filled(world: World, *hosts: str) -> None:
                 break
 
 
-def with_old_host(release: str = "0.3", address_range: str = "10.0.0.0/24") -> World:
-    """Three hosts in a line, of which h3 runs an earlier release. It has no link with h1."""
-    dial, core = {"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]}, released(ARCHIVES[release])
+def with_old_host(address_range: str = "10.0.0.0/24") -> World:
+    """Three hosts in a line, of which h3 runs the release before. It has no link with h1."""
+    dial, core = {"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]}, released(ARCHIVE)
     world = World(
         hosts=3,
         address_range=address_range,

@@ -205,9 +205,9 @@ class Rejoins(Part):
         waiting = [(request, verb) for request, verb in self._rejoins.items() if not verb.dry_run]
         if introduced.peer != self.former.successor:
             return
-        if introduced.attempt not in (0, self._attempt):  # release 0.2 sends 0
+        if introduced.attempt != self._attempt:
             return  # stale answer: this host has since vouched for another rejoin, and asks again
-        knows_all = introduced.register in (b"", self._fingerprint())
+        knows_all = introduced.register == self._fingerprint()
         if not knows_all and not self.members.gone(self.me):
             self.effects.send(witness, compare_register(self.register, self.rng.bits64().to_bytes(8, "big")))
         elif waiting:

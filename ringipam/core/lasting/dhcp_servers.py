@@ -83,7 +83,7 @@ class Servers(Part):
     def labels_for(self, lease: Lease, wanted: ChangeLasting) -> Mapping[str, str]:
         """Return the labels that another host wants, with the MAC address that the owner knows to be right (S30).
 
-        Only the owner has the latest lease. A host of release 0.2 sends no document, so its MAC address is accepted.
+        Only the owner has the latest lease. Without a document of the machine, the sender's MAC address is accepted.
         """
         mac = self.shared.mac_for(lease) or lease.hardware
         is_late = wanted.labels == FOR_OTHER_HARDWARE and lease.mac == mac  # servers would refuse the running machine

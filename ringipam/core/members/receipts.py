@@ -4,7 +4,7 @@ Gossip spreads a document, but nobody learns when all hosts have it. A command t
 cluster, such as `range retire`, needs to know. So it sends the versions to each member, which stores them and answers
 with a receipt. Like every message, the receipt leaves its host only after the commit.
 
-An earlier release stores documents of any kind, but neither acts on them nor answers. Such a host never counts.
+A host that does not know a kind of document stores it, but does not act on it. Such a host never counts.
 """
 
 from __future__ import annotations
@@ -14,13 +14,11 @@ from functools import partial
 from typing import NamedTuple
 
 from ringipam.core.exchange import Exchange, Exchanges
-from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentReceipt, StoreDocuments
 from ringipam.model.names import names_text
 
-PROTOCOL = 6
 SILENT_MS = 3_000
 """How long a member that seems reachable has for its answer."""
 NAMED_MAX = 8
@@ -45,7 +43,7 @@ class Unconfirmed(NamedTuple):
     def reason(self) -> str:
         """Say what is wrong with `hosts`, and what helps. "" if all have confirmed."""
         reasons = (
-            (self.silent, "no answer from {} (start or upgrade it, or remove it with `ringipam remove-peer`)"),
+            (self.silent, "no answer from {} (start it, or remove it with `ringipam remove-peer`)"),
             (self.older, "an earlier release runs on {} (upgrade it)"),
             (self.changed, "somebody has made another change on {} at the same time"),
         )
@@ -53,9 +51,8 @@ class Unconfirmed(NamedTuple):
 
 
 class Receipts(Part):
-    def __init__(self, state: State, links: Links) -> None:
+    def __init__(self, state: State) -> None:
         super().__init__(state)
-        self._links = links
         self._questions: Exchanges[DocumentReceipt] = Exchanges(state)
         self.kinds: set[str] = set()
         """The prefixes of the documents on which this host acts, such as `range/`. Each feature adds its own."""
@@ -71,15 +68,8 @@ class Receipts(Part):
         Without names, it only finds out who could confirm. If no member can be reached, `done` is called at once.
         """
         versions = tuple(version for name in names for version in self.shared.documents.get(name, ())[:1])
-        others = self.members.others()
-        linked = (peer for peer in others if self._links.link_to(peer) is not None)
-        older = [peer for peer in linked if self._links.protocol(peer) < PROTOCOL]
-        self._questions.ask(
-            (peer for peer in others if peer not in older),
-            partial(StoreDocuments, kind=kind, versions=versions),
-            SILENT_MS,
-            partial(self._collected, kind, older, done),
-        )
+        question = partial(StoreDocuments, kind=kind, versions=versions)
+        self._questions.ask(self.members.others(), question, SILENT_MS, partial(self._collected, kind, done))
 
     def _store(self, sender: str, question: StoreDocuments) -> None:
         self.shared.learn(question.versions, sender)
@@ -90,20 +80,18 @@ class Receipts(Part):
         hash_ = self.shared.hash_of((question.kind,)) if is_known else b""
         self.effects.send(sender, DocumentReceipt(question.number, is_in_effect, is_known, hash_))
 
-    def _collected(
-        self, kind: str, older: list[str], done: Callable[[Unconfirmed], None], asked: Exchange[DocumentReceipt]
-    ) -> None:
+    def _collected(self, kind: str, done: Callable[[Unconfirmed], None], asked: Exchange[DocumentReceipt]) -> None:
         def names(peers: Iterable[str]) -> tuple[str, ...]:
             return tuple(sorted({self.members.title(peer) for peer in peers if not self.members.gone(peer)}))
 
         known = {peer: answer for peer, answer in asked.answers.items() if answer.is_known}
         # A member that has joined meanwhile was not asked.
-        silent = (peer for peer in self.members.others() if peer not in asked.answers and peer not in older)
+        silent = (peer for peer in self.members.others() if peer not in asked.answers)
         own = self.shared.hash_of((kind,))
         done(
             Unconfirmed(
                 names(silent),
-                names((*older, *(asked.answers.keys() - known.keys()))),
+                names(asked.answers.keys() - known.keys()),
                 names(peer for peer, answer in known.items() if not answer.in_effect),
                 names(peer for peer, answer in known.items() if answer.in_effect and answer.hash != own),
             )

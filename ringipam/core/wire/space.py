@@ -98,4 +98,4 @@ class Disputed(Body):
 
     number: Count
     view: Added[Hash] = b""
-    """A hash of what the sender owns in its ranges, and of the lasting leases there. Release 0.2 sends none."""
+    """A hash of what the sender owns in its ranges, and of the lasting leases there."""

@@ -202,20 +202,17 @@ def _restart_step(settings: Settings) -> str:
 
 
 def _facts(served: NamesDict, server: str, note: Note, listed: list[str]) -> Facts:
-    """A daemon of release 0.4 tells neither of Docker's socket nor of local servers."""
-    networks = networks_at(Path(served.get("docker_api") or Config.docker_api))
+    networks = networks_at(Path(served["docker_api"] or Config.docker_api))
     former = [host for host in note.former if host != server]
-    only_local = served.get("only_local_servers", [])
+    only_local = served["only_local_servers"]
     return Facts(server, former, listed, cut_off(networks or ()), opening_rule(server), only_local)
 
 
 def _lacking_names(served: NamesDict, daemon: Client) -> list[str]:
     """Return why the containers will have no names, if they will not."""
-    if (api := served.get("docker_api", "")) is None:
+    if (api := served["docker_api"]) is None:
         return [dockerd.NO_API]
     warnings = daemon.status()["warnings"]
-    if not api:
-        return []
     return [warning for warning in warnings if warning.startswith("DNS lacks") and api in warning]
 
 

@@ -87,22 +87,17 @@ def _list(options: Namespace) -> None:
         print_rows(("NAME", "ADDRESS", "HOST", "STATE"), rows, "no names", optional=1)
 
 
-def _is_healthy(record: DnsRecordDict) -> bool:
-    """A daemon of release 0.5 does not say."""
-    return record.get("healthy", True)
-
-
 def _state(record: DnsRecordDict) -> str:
     if not record["reachable"]:
         return "cannot be reached"
-    return "" if _is_healthy(record) else "unhealthy"
+    return "" if record["healthy"] else "unhealthy"
 
 
 def _answered(records: list[DnsRecordDict]) -> list[DnsRecordDict]:
     """Return the records with which DNS answers. It prefers reachable hosts, and among them healthy containers."""
 
     def rank(record: DnsRecordDict) -> tuple[bool, bool]:
-        return record["reachable"], _is_healthy(record)
+        return record["reachable"], record["healthy"]
 
     best = {record["name"]: rank(record) for record in sorted(records, key=rank)}
     return [record for record in records if rank(record) == best[record["name"]]]

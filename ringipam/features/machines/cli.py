@@ -7,7 +7,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from ringipam.errors import RequestError
 from ringipam.model.lease import with_helpers
 from ringipam.model.mac import check_mac
 from ringipam.terminal.arguments import (
@@ -66,14 +65,8 @@ def add_commands(commands: Commands) -> None:
 
 
 def _watching(options: Namespace) -> Callable[[], bool]:
-    def look() -> object:
-        try:
-            return daemon.machines(options.machine)["machines"]
-        except RequestError:  # a daemon of release 0.4 shows only all machines
-            return daemon.machines()["machines"]
-
     daemon = client(options)
-    return watching(options, look)
+    return watching(options, lambda: daemon.machines(options.machine)["machines"])
 
 
 def _add(options: Namespace) -> None:
@@ -109,8 +102,8 @@ def _list(report: dict[str, Any]) -> None:
     """One line for each interface."""
     rows = []
     for machine in report["machines"]:
-        first, *others = machine.get("interfaces") or [machine]  # daemons of earlier releases do not tell them apart
-        notes = " ".join(machine["floating"]), machine.get("description", "")
+        first, *others = machine["interfaces"]
+        notes = " ".join(machine["floating"]), machine["description"]
         rows.append((machine["machine"], first["mac"], " ".join(first["addresses"]), *notes))
         rows += [
             (machine["machine"], interface["mac"], " ".join(interface["addresses"]), "", "") for interface in others

@@ -14,7 +14,6 @@ from contextlib import suppress
 
 from msgspec import DecodeError, Struct, json
 
-from ringipam.core.older import name_older_hosts, without_room
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.errors import RequestError
@@ -37,7 +36,6 @@ class Declaration(Struct, frozen=True):
 class Declarations(Part):
     def __init__(self, peer: Peer) -> None:
         super().__init__(peer.state)
-        self._peer = peer
         self._told: DeclareNode | None = None
 
     def verbs(self) -> Verbs:
@@ -74,7 +72,6 @@ class Declarations(Part):
     def _publish(self) -> None:
         if self.history.on_hold:  # its leases may be incomplete, or it was removed and has no slot any more
             return
-        name_older_hosts(self._peer)
         slots = self._own_slots()
         text = self._text(self._read(slots[0]) if slots else None)
         if text and not slots and (self.shared.compared or not self.members.others()):
@@ -102,7 +99,5 @@ class Declarations(Part):
         taken = self._owners()
         free = [slot for number in range(SLOTS_MAX) if (slot := f"{SLOT}{number}") not in taken]
         used_before = [slot for slot in free if slot in self.shared.documents]
-        choices = used_before
-        if not used_before and not without_room(self._peer):
-            choices = free
+        choices = used_before or free
         return [self.rng.pick(choices)] if choices else []

@@ -31,7 +31,6 @@ from ringipam.features.page.requests import (
     NetworkUseReport,
     ShowHosts,
 )
-from ringipam.features.page.survey import understands
 from ringipam.model.address import Cidr
 from ringipam.model.lease import SPARE
 
@@ -86,9 +85,7 @@ class Glances(Part):
         self._askers[sender] = query.number
         if self.effects.now >= self._knock_ms:
             self._knock_ms = self.effects.now + ANSWER_MS
-            linked = [
-                peer for peer in self._peer.links.neighbours() if peer != sender and understands(self._peer, peer)
-            ]
+            linked = [peer for peer in self._peer.links.neighbours() if peer != sender]
             self._turn = (self._turn + KNOCKS_MAX) % max(1, len(linked))
             in_turn = (linked[self._turn :] + linked[: self._turn])[:KNOCKS_MAX]
             self._knocks.ask(sorted({*in_turn, *self._silent.intersection(linked)}), Knock, KNOCK_MS, self._knocked)
@@ -157,8 +154,7 @@ class Glances(Part):
             self._waiting.answer_all(self._report())
             return
         self._is_asking, self._round_ms = True, self.effects.now + self._refresh_ms * 4 // 5
-        asked = [peer for peer in self.members.others() if understands(self._peer, peer)]
-        self._rounds.ask(asked, GlanceQuery, ANSWER_MS, self._round_ended)
+        self._rounds.ask(self.members.others(), GlanceQuery, ANSWER_MS, self._round_ended)
 
     def _told(self, sender: str, glance: Glance) -> None:
         if glance.number == self._rounds.last and sender in self.members:

@@ -1,4 +1,4 @@
-"""The questions that a host with an open page asks the others. They are new in protocol 3; older hosts ignore them."""
+"""The questions that a host with an open page asks the others."""
 
 from typing import Annotated, NamedTuple
 
@@ -9,7 +9,6 @@ from ringipam.features.page.requests import CELLS_MAX, HITS_MAX
 from ringipam.model.lease import ID_LENGTH_MAX
 from ringipam.model.plan import POOLS_MAX
 
-PROTOCOL = 3
 BOOKS_MAX = 9
 """A host answers for its own leases, and for this many replicas less one."""
 
@@ -61,7 +60,6 @@ class Glance(Body):
     copies_wanted: Count
     hears: PeerIds
     census: Added[Census | None] = None
-    """Release 0.4 does not send it."""
 
 
 @message(64)
@@ -98,7 +96,6 @@ class Tally(NamedTuple):
     cells: Annotated[tuple[Cell, ...], CELLS_MAX]
     """Without the empty ones."""
     use: Added[Use | None] = None
-    """Release 0.4 does not send it."""
 
 
 @message(66)

@@ -28,7 +28,7 @@ class HostShareReport(Report):
     resting: int
     spare: int
     free: int
-    containers: Annotated[int | None, about("null if the host has never answered, or runs release 0.4.")] = None
+    containers: Annotated[int | None, about("null if the host has never answered.")] = None
     in_blocks: Annotated[int | None, about("How many of `leased` are the addresses of blocks.")] = None
 
 
@@ -41,7 +41,7 @@ class HostReport(Report):
     full_in_hours: Annotated[float | None, about("When it must ask others for addresses, at the last hour's rate.")]
     copies: int | None
     copies_wanted: int | None
-    version: Annotated[str, about("Empty if it has never answered, as hosts of earlier releases do not.")]
+    version: Annotated[str, about("Empty if it has never answered.")]
     hears: Annotated[list[int] | None, about("The hosts, by index, with which it has a link that works.")]
     age_s: Annotated[int | None, about("Of its last answer, from which `hears`, `copies` and `version` are.")]
     ranges_age_s: Annotated[int | None, about("Of the counts in `ranges`; null if that is not known.")]
@@ -94,7 +94,7 @@ class MapReport(Report):
     missing: Missing
     containers: Annotated[int, about("The containers with a lease in the block, on the hosts that have counted.")]
     in_blocks: Annotated[int, about("How many of the leased addresses are those of blocks, on the same hosts.")]
-    uncounted: Annotated[list[str], about("Hosts of release 0.4, whose leases are only in `cells`.")]
+    uncounted: Annotated[list[str], about("The hosts that have not counted. Their leases are only in `cells`.")]
 
 
 @served("GET /v1/map", "address_map", "read")

@@ -13,7 +13,7 @@ from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.fields import Body
-from ringipam.features.page.messages import BOOKS_MAX, PROTOCOL, AllHits, Source, Tallies
+from ringipam.features.page.messages import BOOKS_MAX, AllHits, Source, Tallies
 from ringipam.model.lease import Lease
 
 SILENT_MS = 1_500
@@ -33,11 +33,6 @@ F = TypeVar("F", bound=FromSource)
 class Origins(NamedTuple):
     copied: list[CopyReport]
     missing: list[str]
-
-
-def understands(peer: Peer, other: str) -> bool:
-    """Whether a member may answer the page's questions. Without a link to it, that is not known."""
-    return not peer.linked(other) or peer.links.protocol(other) >= PROTOCOL
 
 
 class Survey(Part, Generic[F]):
@@ -64,7 +59,7 @@ class Survey(Part, Generic[F]):
     ) -> None:
         """Ask the members, add what `own` finds here, and answer with a report of one finding for each member."""
         others = self.members.others()
-        asked = [peer for peer in others if self.members.reachable(peer) and understands(self._peer, peer)]
+        asked = [peer for peer in others if self.members.reachable(peer)]
         absent = tuple(sorted({*others} - {*asked}))
 
         def done(exchange: Exchange[Tallies | AllHits]) -> None:

@@ -18,14 +18,13 @@ from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
-from ringipam.core.older import name_older_hosts, without_room
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import FencedError, NotFoundError, RequestError
 from ringipam.features.pods.requests import ForgetKept, KeptAddressReport, KeptReport, NoteKept, ShowKept
-from ringipam.features.pods.stays import KEPT_MAX, SERVICE, Service, Stay, Stays, document_name, keeping_service
+from ringipam.features.pods.stays import KEPT_MAX, SERVICE, Service, Stay, Stays, keeping_service
 from ringipam.model.address import address_text
 from ringipam.model.times import time_text
 
@@ -35,7 +34,6 @@ UPDATE_MS = 10_000
 class Keeper(Part):
     def __init__(self, peer: Peer, stays: Stays) -> None:
         super().__init__(peer.state)
-        self._peer = peer
         self._stays = stays
         self._updates = self.timers.new(self._update, UPDATE_MS)
         self.shared.on_news.append(self._note_news)
@@ -67,14 +65,12 @@ class Keeper(Part):
 
     def _keep(self, address: int, service: Service) -> None:
         """Write that a service uses an address, if there is room. `status` warns if there is none."""
-        has_place = self._stays.kept_for(address) is not None or not self._stays.is_full
-        if has_place and (document_name(address) in self.shared.documents or not without_room(self._peer)):
+        if self._stays.kept_for(address) is not None or not self._stays.is_full:
             self._write({address: Stay(service)})
 
     def _update(self) -> None:
         if self.history.on_hold or not self.knows_documents():
             return
-        name_older_hosts(self._peer)
         own = [at for at in self._stays.all if self._owns(at)]
         self._write({at: self._updated(at) for at in own})
         labelled = [lease for lease in self.leases if SERVICE in lease.labels]
@@ -151,10 +147,6 @@ class Keeper(Part):
             warnings.append(
                 f"{KEPT_MAX} addresses are kept for pods, which is the limit: further pods get ordinary addresses."
                 " See `ringipam kept list`"
-            )
-        if self._stays.keep and (hosts := ", ".join(without_room(self._peer))):
-            warnings.append(
-                f"no further addresses are kept for pods, as release 0.3 would drop shared documents: upgrade {hosts}"
             )
         return warnings
 

@@ -108,7 +108,7 @@ def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
     ranges = [parse_cidr(whole["range"]) for whole in status["ranges"]]
     others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in GONE} - {here}
     progress.waits_for("test packets between the containers of this host and those of the others")
-    unrouted = list(map(parse_cidr, found.get("unrouted", ())))  # a daemon of release 0.4 does not say it
+    unrouted = list(map(parse_cidr, found["unrouted"]))
     shown = found["routes"] if found["mode"] == "direct" else ()
     problems = {(route["host"], parse_cidr(route["prefix"]).family): route["problem"] for route in shown}
     routing = Routing(ranges, unrouted, problems, Networks.in_plan(daemon.plan()["plan"]))

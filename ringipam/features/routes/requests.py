@@ -33,7 +33,7 @@ class TunnelHost(NamedTuple):
     peer: str
     address: str
     tunnel: "Tunnel | None"
-    """None if it has said nothing since this daemon or its own has started, or runs an earlier release."""
+    """None if it has said nothing since this daemon or its own has started."""
     is_reachable: bool
 
 
@@ -121,8 +121,6 @@ class TellTunnel(Request[None], frozen=True):
     """Tell all hosts of this host's end of the tunnels."""
 
     tunnel: "Tunnel"
-    again: bool = False
-    """Also if nothing has changed. A host of release 0.4 passes a member's record on without this part."""
 
 
 class ReleaseTunnelAddress(Request[None], frozen=True):

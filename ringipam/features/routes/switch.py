@@ -120,7 +120,7 @@ class TunnelSwitch(Part):
     # ── this host's end ──────────────────────────────────────────────────────────────────────────
 
     def _tell(self, request: int, verb: TellTunnel) -> None:
-        self._publish(verb.tunnel, again=verb.again)
+        self._publish(verb.tunnel)
         self.effects.reply(request, None)
 
     def _stand_aside(self) -> None:
@@ -128,8 +128,8 @@ class TunnelSwitch(Part):
         if self.settings.routes == "off":
             self._publish(Tunnel(state_of(self.shared)[1]))
 
-    def _publish(self, tunnel: Tunnel, *, again: bool = False) -> None:
-        if again or tunnel != (self.members.me.tunnel or Tunnel()):
+    def _publish(self, tunnel: Tunnel) -> None:
+        if tunnel != (self.members.me.tunnel or Tunnel()):
             self.members.spread((), (self.members.publish(tunnel=tunnel),), self.me)
 
     def _release(self, request: int, verb: ReleaseTunnelAddress) -> None:
@@ -168,7 +168,7 @@ class TunnelSwitch(Part):
 
     def _switch_off(self, request: int) -> None:
         def answer(found: Unconfirmed) -> None:
-            reason = found._replace(older=()).reason()  # an earlier release has no tunnel
+            reason = found.reason()
             warnings = [f"the containers of a host are cut off until it has switched too: {reason}"] if reason else []
             self._switching_off.answer(request, SwitchedReport("off", has_changed, warnings))
 

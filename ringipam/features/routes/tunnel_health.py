@@ -51,7 +51,7 @@ class Health(NamedTuple):
         if not host.is_reachable:
             return "it cannot be reached"
         if not host.tunnel:
-            return "it has no key: upgrade it to release 0.5 or later"
+            return "it has not told its key yet"
         if not self.has_interface:
             return "see this host"
         if host.name not in self.linked:

@@ -203,8 +203,9 @@ class _Setup:
     def _is_in_tunnels(self) -> bool:
         if not self._is_running or "routes" not in FEATURES:
             return False
-        with Client(SYSTEM_SOCKET) as daemon:
+        with suppress(RingIpamError), Client(SYSTEM_SOCKET) as daemon:
             return tunnel_mtu(daemon) is not None
+        return False
 
     def _for_tunnels(self) -> list[Step]:
         self._dialogue.warn([*checks.firewall_warnings("udp"), *tunnels.warnings()])
@@ -264,7 +265,7 @@ class _Setup:
             settings["init"] = "observer"
         else:
             settings["iprange"] = list(map(str, role.ranges))
-        if self._wants_tunnels:  # release 0.4 refuses the setting, also as `false`
+        if self._wants_tunnels:
             settings["tunnels"] = True
         text = (HEADER + tomli_w.dumps(settings | self._given)).encode()
         self._record.config_sha256 = digest(text)

@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
+from ringipam.core.members.greetings import is_too_new, is_too_old
 from ringipam.core.settings import name_of
-from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.errors import RequestError
 from ringipam.features.setup.greetings import Answer
 from ringipam.model.address import Cidr
@@ -74,7 +74,7 @@ def _check(name: str, answer: Answer) -> None:
         return
     if name_of(answer.hello.peer) == name:
         raise RequestError(f"{answer.endpoint} is called {name} too: give this host another name with --name")
-    if answer.hello.protocol_min > PROTOCOL_MAX or answer.hello.protocol_max < PROTOCOL_MIN:
+    if is_too_old(answer.hello) or is_too_new(answer.hello):
         raise RequestError(f"{answer.endpoint} runs a release that this one cannot talk to: upgrade the older one")
 
 

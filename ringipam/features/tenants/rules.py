@@ -11,12 +11,9 @@ from ringipam.api.request import Verb
 from ringipam.core.durable import Stored
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.members.shared import TOKEN
-from ringipam.core.older import name_older_hosts, without_room
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
-from ringipam.core.settings import NEVER
 from ringipam.core.waiting import Waiting
-from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.tenants.catching_up import CatchingUp, may_miss_revocations
 from ringipam.features.tenants.requests import (
@@ -39,7 +36,6 @@ from ringipam.model.times import time_text
 TOKENS_MAX = 10_000
 EVER_MAX = 50_000
 """With the revoked tokens, whose documents stay. The rest of `MACHINES_MAX` is for the other kinds in `MANY`."""
-OLDER_MS = 10_000
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -52,8 +48,6 @@ class Tokens(Part):
         self._peer = peer
         self._revoking: Waiting[None] = Waiting(peer.state)
         self._showing: Waiting[None] = Waiting(peer.state)
-        self._naming = self.timers.new(self._name_older_hosts, OLDER_MS)
-        self.shared.on_news.append(self._note_news)
         peer.receipts.kinds.add(TOKEN)
 
     def verbs(self) -> Verbs:
@@ -64,19 +58,6 @@ class Tokens(Part):
             AddToken: _only_daemons,
             ShowAudit: _only_daemons,
         }
-
-    def enter(self) -> None:
-        if any(name.startswith(TOKEN) for name in self.shared.documents):
-            self._naming.within()
-
-    def _note_news(self, news: list[DocumentVersion]) -> None:
-        """A cluster without tokens has no timer."""
-        if self._naming.due_ms == NEVER and any(version.name.startswith(TOKEN) for version in news):
-            self._naming.within()
-
-    def _name_older_hosts(self) -> None:
-        if not (self.history.on_hold or may_miss_revocations(self._peer)):
-            name_older_hosts(self._peer)
 
     def _check_may_change(self) -> None:
         if self.history.fenced:
@@ -113,8 +94,6 @@ class Tokens(Part):
                 raise RequestError(
                     f"there are {TOKENS_MAX:,} tokens, which is the limit: revoke expired or unused ones"
                 )
-        if hosts := ", ".join(without_room(self._peer)):
-            raise RequestError(f"no further token fits, as release 0.3 would drop shared documents: upgrade {hosts}")
 
     def _show(self, request: int, verb: ShowTokens) -> None:
         if verb.confirmed:
@@ -156,8 +135,6 @@ class Tokens(Part):
         self._peer.receipts.collect(TOKEN, [name], partial(self._confirmed, request, verb.id))
 
     def _confirmed(self, request: int, token_id: str, unconfirmed: Unconfirmed) -> None:
-        # An older host accepts no shared token. After its upgrade, it compares documents before it accepts any.
-        unconfirmed = unconfirmed._replace(older=())
         if unconfirmed.hosts:
             text = f"the token {token_id} is revoked, but may still work on some hosts: {unconfirmed.reason()}"
             self._revoking.answer(request, NotReadyError(text, hosts=list(unconfirmed.hosts)))

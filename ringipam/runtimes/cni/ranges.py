@@ -116,7 +116,7 @@ async def _pools_of(pod: Pod, asker: Asker, timeout_ms: int) -> dict[str, Pool]:
     assert isinstance(answer, NamespacePools)
     try:
         return {name: await planned_pool(asker, name, timeout_ms) for name in answer.names}
-    except NotFoundError as error:  # an older host has applied a plan without it
+    except NotFoundError as error:  # a plan without it was applied meanwhile
         raise RequestError(f"the namespace {pod.namespace}: {error.message}") from None
 
 

@@ -346,6 +346,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S25",
+        "founds-beside-a-refused-release",
+        "A host with an empty disk forgets the ring of a host that it has refused for its release.",
+        Edit(Links._refusal_of, "there and not here", "there and not here and not is_too_old(hello)"),
+    ),
+    caught_by_tests(
+        "S25",
         "joins-whoever-dials-first",
         "A host with an empty disk joins the first ring that dials it, before it has tried its PEERs.",
         Edit(Links.greeted, "if self._puts_off(link, hello):", "if False:"),

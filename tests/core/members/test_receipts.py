@@ -46,7 +46,7 @@ def test_a_member_that_is_down_is_named_with_what_helps() -> None:
     found = collect(world, "h1")
 
     assert found == Unconfirmed(silent=("h3",))
-    assert found.reason() == "no answer from h3 (start or upgrade it, or remove it with `ringipam remove-peer`)"
+    assert found.reason() == "no answer from h3 (start it, or remove it with `ringipam remove-peer`)"
 
 
 def test_a_member_without_the_feature_does_not_count() -> None:
@@ -69,12 +69,8 @@ def test_a_member_that_has_a_later_version_or_further_documents_is_named() -> No
     assert collect(world, "h1") == Unconfirmed(different=("h3",))
 
 
-def test_a_host_of_release_0_3_never_confirms_and_keeps_its_links() -> None:
+def test_a_host_of_the_release_before_does_not_confirm_a_new_kind() -> None:
     world = acting(with_old_host(), "h1", "h2")
-    greetings: list[object] = []
-    world.network.on_send = lambda *sent: greetings.extend(one for one in sent if type(one).__name__ == "Hello")
     write(world, "h1", NAME, "hello")
 
-    assert collect(world, "h1") == Unconfirmed(silent=("h3",))
-    assert collect(world, "h2") == Unconfirmed(older=("h3",))
-    assert not greetings
+    assert collect(world, "h1") == collect(world, "h2") == Unconfirmed(older=("h3",))

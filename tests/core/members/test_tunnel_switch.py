@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 from support.holders import leased
 from support.verbs import accepted, answer, refusal, submit, until, warnings
-from support.worlds import with_old_host
 
 from ringipam.api.cluster import Leave, Prime
 from ringipam.api.leases import Allocate, Reconcile, Release
@@ -102,13 +101,6 @@ def test_what_hosts_have_said_in_an_earlier_attempt_does_not_count() -> None:
     answer(world, "h1", OFF)
 
     assert "no answer from h2" in switch_on(world, h1={}, h3={}).message
-
-
-def test_a_host_of_release_0_4_is_named_before_anything_is_written() -> None:
-    world = with_old_host("0.4")
-
-    refusal(world, "h1", ON, NotReadyError, "an earlier release runs on h3")
-    assert not any(name.startswith("tunnels/") for name in world.hosts["h1"].disk.durable.documents)
 
 
 @pytest.mark.parametrize("settings", [{"insecure": True}, {"routes": "export"}], ids=str)

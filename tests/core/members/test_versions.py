@@ -17,7 +17,7 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Hello, Refused
 from ringipam.errors import PeerError
 from sim.world.cluster import World
-from sim.world.releases import ARCHIVES, released
+from sim.world.releases import ARCHIVE, released
 
 PEER = "h2.00000000bbbb"
 NEW = PROTOCOL_MAX + 1
@@ -138,11 +138,11 @@ def test_hosts_that_are_linked_and_have_no_ring_yet_are_shown() -> None:
 
 
 def releases_seen_by_h1(*, older: str = "", unlinked: str = "") -> dict[str, tuple[str, bool]]:
-    core = released(ARCHIVES["0.4"]) if older else None
+    core = released(ARCHIVE) if older else None
     world = World(released=core, start=False)
     for name, host in world.hosts.items():
         host.core = core if name == older else None
-        host.settings = replace(host.settings, release="" if name == older else "0.5.7")
+        host.settings = replace(host.settings, release="0.7.3")
         host.start()
     submit(world, "h1", Prime(10_000))
     world.run_for(10_000)
@@ -154,9 +154,9 @@ def releases_seen_by_h1(*, older: str = "", unlinked: str = "") -> dict[str, tup
     return {peer["name"]: (peer["release"], peer["linked"]) for peer in request.answer["peers"]}
 
 
-def test_peers_names_the_release_of_a_host_of_0_4() -> None:
-    assert releases_seen_by_h1(older="h3") == {"h2": ("0.5.7", True), "h3": ("0.4", True)}
+def test_peers_names_the_release_before() -> None:
+    assert releases_seen_by_h1(older="h3") == {"h2": ("0.7.3", True), "h3": ("0.6.0", True)}
 
 
 def test_peers_names_the_release_of_a_host_without_a_link() -> None:
-    assert releases_seen_by_h1(unlinked="h3") == {"h2": ("0.5.7", True), "h3": ("0.5.7", False)}
+    assert releases_seen_by_h1(unlinked="h3") == {"h2": ("0.7.3", True), "h3": ("0.7.3", False)}

@@ -10,11 +10,11 @@ from support.verbs import answer, cut_off, restart
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
+from ringipam.core.ownership.fairshare import FairShare
 from ringipam.model.address import Range, parse_address, parse_cidr
 from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan, Pool
 from sim.world.cluster import World
-from sim.world.releases import ARCHIVES, released
 
 SHOP = "10.0.64.0/20"
 
@@ -23,7 +23,6 @@ def founded(address_range: str | list[str], founders: int = 1, **options) -> Wor
     init = "alone" if founders == 1 else f"consensus={founders}"
     world = World(hosts=founders, address_range=address_range, init=init, checked=False, start=False, **options)
     for host in world.hosts.values():
-        host.core = world.released
         host.settings = replace(host.settings, tags=(TAG,))
         host.start()
     leased(answer(world, "h1", Allocate("first", None, 5_000)))
@@ -31,9 +30,8 @@ def founded(address_range: str | list[str], founders: int = 1, **options) -> Wor
     return world
 
 
-def join(world: World, wait_ms: int = 3_000, core=None) -> str:
+def join(world: World, wait_ms: int = 3_000) -> str:
     host = world.add_host(f"h{len(world.hosts) + 1}", "observer", ["h1"])
-    host.core = core
     host.settings = replace(host.settings, tags=(TAG,))
     host.start()
     world.run_for(wait_ms)
@@ -90,19 +88,21 @@ def test_a_host_that_has_joined_starts_its_containers_while_it_is_cut_off() -> N
     allocate(world, name, 300)
 
 
-def test_a_donor_of_release_0_3_gives_a_share() -> None:
-    world = founded("10.32.0.0/12", released=released(ARCHIVES["0.3"]))
+def join_without_a_share(world: World, pool: str = "") -> str:
+    """Add a host with the few addresses that the data of releases before 0.5 have."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FairShare, "_fair", lambda *_: 0)
+        name = join(world)
+        allocate(world, name, 1, pool=pool)
+    return name
 
-    assert sizes(world, join(world)) == [4_096]
 
-
-def test_a_host_that_got_little_from_release_0_3_asks_after_its_upgrade() -> None:
+def test_a_host_that_owns_little_asks_after_its_start() -> None:
     world = founded("10.32.0.0/12")
-    name = join(world, core=released(ARCHIVES["0.3"]))
+    name = join_without_a_share(world)
     assert sizes(world, name) == [16]
 
     world.crash(name)
-    world.hosts[name].core = None
     world.restart(name)
     world.run_for(5_000)
 
@@ -247,13 +247,11 @@ def test_a_host_asks_for_a_share_when_a_pool_that_it_uses_becomes_a_network() ->
     assert sorted(sizes(world, name, SHOP)) == [16, 512]
 
 
-def test_a_host_that_got_little_from_an_earlier_release_asks_once_the_donor_is_back() -> None:
+def test_a_host_that_owns_little_of_a_network_asks_once_the_donor_is_back() -> None:
     world = with_network(1)
-    name = join(world, core=released(ARCHIVES["0.4"]))
-    allocate(world, name, 1, pool="shop")
+    name = join_without_a_share(world, "shop")
     world.crash("h1")
     world.crash(name)
-    world.hosts[name].core = None
     world.restart(name)
     world.run_for(30_000)
     assert sizes(world, name, SHOP) == [16]

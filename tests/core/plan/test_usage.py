@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from support.verbs import answer, until
-from support.worlds import with_old_host, world_of
+from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
@@ -191,23 +191,6 @@ def test_the_age_is_not_known_of_a_record_that_arrives_after_the_end_of_its_host
     area = usage(world)
 
     assert (area["leased"], area["age_s"], by_host(area, "age_s")["h3"]) == (3, None, None)
-
-
-@pytest.mark.parametrize("release", ["0.2", "0.3"])
-def test_a_host_of_a_release_before_0_4_is_shown_from_its_record_and_keeps_its_links(release: str) -> None:
-    """h3 has no link with h1, so h1 asks it through h2."""
-    world = with_old_host(release, RANGE)
-    with_pool(world)
-    take(world, "h3", 3)
-    world.run_for(30_000)
-    sent = watch_messages(world)
-    take(world, "h2", 2)
-
-    shown = [usage(world, host) for host in ("h1", "h2")]
-
-    assert [counts(area) for area in shown] == [(5, 0, 249)] * 2
-    assert [by_host(area, "age_s")["h3"] >= 15 for area in shown] == [True, True]
-    assert all(kind.__name__ != "Hello" for kind in sent)
 
 
 # ── quiet ────────────────────────────────────────────────────────────────────────────────────────

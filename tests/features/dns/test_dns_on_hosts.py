@@ -22,11 +22,10 @@ from ringipam.kernel.namespaces import inside
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
-from daemons import answer, until, warnings
+from daemons import answer, until
 from engines import CONTAINERS_CONF, Podman, install_ours, install_standard_plugins
 from libcni import Attachment, Runtime
 from machine import Machine, Site, missing, powered
-from release import Release
 
 LACKING = missing("dig", "dnsmasq", "podman", "runc", "busybox", "iptables", "cni:ptp", "/usr/lib/podman/netavark")
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -178,23 +177,3 @@ def test_containers_of_podman_and_pods_find_each_other(site: Site) -> None:
 
     second("rm", "--force", "--time=0", "back")
     until("the name is gone", lambda: "NXDOMAIN" in dig(h1.run, f"back.{DOMAIN}"))
-
-
-def test_a_host_of_release_0_3_loses_no_link_and_is_named(site: Site, tmp_path: Path) -> None:
-    h1, h2 = site.machines
-    program, command = Release("6d3012d", tmp_path).program, h2.command
-    h2.command = lambda *options: [*h2.inside, *program, *command(*options)[command().index("launch") :]]
-    h1.launch("--dns", *NO_ENGINE, h2.endpoint, wait=False)
-    h2.launch(*NO_ENGINE, h1.endpoint)
-    until("h1 answers", h1.answers)
-    h2.allocate("old")
-    h1.allocate("new")
-    connections = partial(h1.run, "ss", "-Htn", "state", "established", "( sport = :6783 or dport = :6783 )")
-    until("one link is left", lambda: len(connections().splitlines()) == 1)
-    before = connections().split()[-2:]
-
-    time.sleep(60)
-
-    assert connections().split()[-2:] == before
-    assert "DNS lacks the names of h2" in warnings(h1)
-    assert [one["name"] for one in h1.view("dns")["records"]] == ["new"]

@@ -25,7 +25,6 @@ from ringipam.kernel.namespaces import inside
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
-from release import Release
 
 pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes", "dns")]
 OURS = {"runtime": "test"}
@@ -352,14 +351,6 @@ def test_a_host_without_nft_refuses_guests(alone, tmp_path, monkeypatch):
         alone.launch()
 
     assert "install nftables" in refusal_of(alone)
-
-
-def test_a_daemon_of_release_0_5_refuses_guests(alone, tmp_path, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.chdir(Release("f61d392", tmp_path).source)
-        alone.launch()
-
-    assert "upgrade it to release 0.6" in refusal_of(alone)
 
 
 def test_forwarding_is_switched_on_only_for_the_guests_family_and_never_at_the_cost_of_the_default_route(alone):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shutil
-import signal
 import sys
 import tomllib
 from collections.abc import Iterator, Sequence
@@ -24,7 +23,6 @@ from daemons import answer, until
 from engines import Podman, install_ours, install_standard_plugins
 from libcni import Attachment, PluginError, Runtime
 from machine import Machine, Site, missing, powered
-from release import Release
 
 LACKING = missing("nsenter", "unshare", "iptables", "cni:ptp", "cni:portmap")
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -268,16 +266,6 @@ def test_a_replaced_node_says_how_its_pod_gets_the_kept_address_again(site: Site
     assert until("the pod starts", lambda: node.attempt("new"), 120) == [address]
 
 
-def run_release(machine: Machine, release: Release, monkeypatch: pytest.MonkeyPatch) -> None:
-    ordinary = machine.command
-
-    def of_release(*options: str) -> list[str]:
-        command = ordinary(*options)
-        return [*machine.inside, *release.program, *command[command.index("launch") :]]
-
-    monkeypatch.setattr(machine, "command", of_release)
-
-
 def pool_of(address: str, plan: str) -> str:
     pools = tomllib.loads(plan)["pool"].items()
     return next(name for name, pool in pools if ip_address(address) in ip_network(pool["cidr"]))
@@ -357,53 +345,3 @@ def test_a_gateway_of_ptp_is_given_back_and_that_of_a_bridge_stays(tmp_path: Pat
         until("only the bridge has a gateway", lambda: gateways(node.machine) == ["10.32.200.0/30"], 120)
 
         await_answer(node.machine, node.start("next", "db/next")[1])
-
-
-def test_a_host_of_release_0_4_uses_only_the_first_pool_of_a_family_and_leaves_the_others_alone(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def table(machine: Machine) -> dict[str, list[str]]:
-        return machine.view("plan")["plan"].get("namespaces", {}).get("db")
-
-    with powered(tmp_path, 2, RANGE) as site:
-        new, old = site.machines
-        run_release(old, Release("aa07e0e", tmp_path), monkeypatch)
-        launch(site, SMALL)
-
-        assert until("h2 has the table", lambda: table(old))["pools"] == ["six", "a"]
-        addresses = Node(old, ("--by-namespace",)).start("app", "db/app")
-        assert [pool_of(address, SMALL) for address in addresses] == ["six", "a"]
-
-        apply(old, SMALL.replace(', "b"]', "]").replace('["db"]', '["db", "more"]'))
-        until("h1 has the change", lambda: "more" in table(new)["match"])
-        assert table(new)["pools"] == ["six", "a", "b"]
-
-        apply(old, re.sub(r'pool\.b = .*|, "b"', "", SMALL))
-        until("h1 has lost the deleted pool", lambda: table(new)["pools"] == ["six", "a"])
-        assert len(Node(new, ("--by-namespace",)).start("other", "db/other")) == 2
-        assert old.stop(signal.SIGTERM) == 0
-
-
-def test_a_host_of_release_0_3_honours_every_pool_and_leaves_the_tables_alone(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with powered(tmp_path, 2, RANGE) as site:
-        new, old = site.machines
-        run_release(old, Release("6d3012d", tmp_path), monkeypatch)
-        launch(site, PLAN)
-        (address,) = Node(new).start("a")
-        pools = tomllib.loads(PLAN)["pool"]
-
-        assert old.view("plan")["plan"] == {"pool": pools}
-        for name, pool in pools.items():
-            lease = json.loads(old.http("POST", "/v1/leases", json.dumps({"id": name, "pool": name}))[1])
-            assert ip_address(lease["address"]) in ip_network(pool["cidr"])
-        around = json.dumps({"id": "x", "subnet": "10.32.4.0/23"})  # it has nothing but the pools
-        assert "belong to pools" in old.http("POST", "/v1/leases", around)[1]
-        assert Node(old, ("--by-namespace",)).refusal("b", "team-b/app").code == 7
-
-        apply(old, f'{PLAN[PLAN.index("[pool.") : PLAN.index("[namespaces.")]}\n[pool.more]\ncidr = "10.32.9.0/24"')
-        plan = until("h1 has the new pool", lambda: "more" in (found := new.view("plan")["plan"])["pool"] and found)
-        assert plan.keys() == {"pool", "keep", "namespaces"}
-        assert kept(new) == {address: "db/pg-0"}
-        assert old.stop(signal.SIGTERM) == 0

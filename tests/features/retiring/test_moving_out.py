@@ -20,7 +20,6 @@ from daemons import until
 from engines import install_ours, install_standard_plugins
 from libcni import Attachment, PluginError, Runtime
 from machine import Machine, missing, powered
-from release import Release
 
 LACKING = missing("nsenter", "unshare", "iptables", "cni:ptp", "cni:bridge", "cni:portmap")
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -175,25 +174,6 @@ def test_a_bridge_keeps_its_gateway_while_it_has_containers_and_a_retired_family
         for cidr in OLD, OLD6:
             ranges(h1.socket, "retire", cidr)
         until("h1 has no rules for IPv6", lambda: not shows(h1, "fd32:") and "RINGIPAM" not in h1.run("ip6tables-save"))
-
-
-def test_a_member_of_release_0_3_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    program = Release("6d3012d", tmp_path).program
-    with powered(tmp_path, 2, OLD) as site:
-        new, old = site.machines
-        command = old.command
-        monkeypatch.setattr(old, "command", lambda *more: [*old.inside, *program, *_from_launch(command(*more))])
-        site.launch_all("--init", "consensus=2", "--iprange", NEW)
-        new.cli("prime")
-
-        assert json.loads(ranges(new.socket, "drain", OLD, "--json"))["unconfirmed"] == ["h2"]
-        assert "was not retired: an earlier release runs on h2" in refusal(new.socket, "retire", OLD)
-        assert old.view("peers")["peers"][0]["linked"]
-        assert lies_in(old.allocate("still"), OLD)
-
-
-def _from_launch(command: list[str]) -> list[str]:
-    return command[command.index("launch") :]
 
 
 @pytest.mark.skipif(bool(dockerlab.missing()), reason=f"needs {dockerlab.missing()}")

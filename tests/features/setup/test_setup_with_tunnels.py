@@ -102,7 +102,7 @@ def test_a_ring_gets_no_tunnels_unasked_and_a_host_that_expects_them_warns(hosts
     h2.pretend_systemd()
 
     assert h1.json(*SETUP)["tunnels"] is False
-    assert "tunnels" not in tomllib.loads(h1.files()[CONFIG].decode()), "release 0.4 refuses the setting"
+    assert "tunnels" not in tomllib.loads(h1.files()[CONFIG].decode())
     assert "wireguard" not in str(h2.json(*SETUP, h1.address, "--dry-run"))
 
     config = h1.files()[CONFIG]

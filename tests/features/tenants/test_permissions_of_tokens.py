@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -17,7 +16,6 @@ from ringipam.model.config import load_config
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
-from release import Release
 
 FILE_ADMIN, FILE_READ = "a-token-that-does-all", "a-token-that-only-reads"
 
@@ -242,15 +240,3 @@ def test_a_build_without_the_feature_refuses_the_flag(tmp_path):
     refusal = Daemon(tmp_path, options=options, program=(sys.executable, "-c", script)).refuses_to_start()
 
     assert f"{SHARED} needs the feature tenants" in refusal
-
-
-def test_release_0_3_refuses_the_flag(tmp_path):
-    (tmp_path / "ringipam.toml").write_text("http-shared-tokens = true")
-    program = Release("6d3012d", tmp_path).program
-    for words in (SHARED,), ("--config", str(tmp_path / "ringipam.toml")):
-        command = Daemon(tmp_path, options=(*ALONE, "--http", "127.0.0.1:0", *words), program=program).command()
-
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=30)
-
-        assert done.returncode == 2
-        assert "http-shared-tokens" in done.stderr.replace("_", "-")

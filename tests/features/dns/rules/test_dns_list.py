@@ -44,11 +44,3 @@ def test_the_table_marks_unhealthy_containers_and_silent_hosts(listed) -> None:
 
 def test_the_format_of_etc_hosts_has_only_the_records_that_dns_answers_with(listed) -> None:
     assert [row[0] for row in listed(RECORDS, "--hosts")] == ["10.0.0.1", "10.0.0.3", "10.0.0.4", "10.0.0.6"]
-
-
-def test_the_records_of_a_daemon_of_release_0_5_count_as_healthy(listed) -> None:
-    old = record("app", 1)
-    del old["healthy"]
-
-    assert listed([old])[1] == ["app.internal", "10.0.0.1", "h1"]
-    assert listed([old], "--hosts") == [["10.0.0.1", "app.internal", "app"]]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from support.holders import leased
 from support.verbs import answer, cut_off, refusal, restart, submit, until, warnings
-from support.worlds import with_old_host
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
@@ -137,29 +136,6 @@ def test_an_unhealthy_replica_is_answered_only_if_all_are_unhealthy() -> None:
     world.crash("h3")
     world.run_for(15_000)
     assert lookups.addresses("app") == {second}, "a silent host comes last"
-
-
-def test_a_host_of_release_0_5_answers_with_unhealthy_replicas_too(monkeypatch: pytest.MonkeyPatch) -> None:
-    world = with_old_host("0.5")
-    lookups = serve(world)
-    old = world.hosts["h3"].core
-    # The simulator cannot translate a directory, so the test gets the release's own.
-    monkeypatch.setitem(old.ours._ways, old.module("features.dns.directory").Directory, lambda directory: directory)
-    old_lookups = serve(world, "h3")
-    first, second = start(world, "h1", "a" * 64), start(world, "h2", "b" * 64)
-    replica(world, "h1", first, is_unhealthy=False)
-
-    replica(world, "h2", second, is_unhealthy=True)
-    assert (lookups.addresses("app"), old_lookups.addresses("app")) == ({first}, {first, second})
-    assert old_lookups.name(second) == "app-h2"
-
-    replica(world, "h2", second, is_unhealthy=False)
-    assert lookups.addresses("app") == old_lookups.addresses("app") == {first, second}
-
-    replica(world, "h2", second, is_unhealthy=True)
-    answer(world, "h2", NameContainers({}))
-    world.run_for(AGREED_MS)
-    assert lookups.addresses("app") == old_lookups.addresses("app") == {first}
 
 
 def test_no_name_is_lost_if_more_containers_change_than_one_message_holds() -> None:

@@ -22,8 +22,8 @@ from name_worlds import (
     with_set,
 )
 from support.holders import leased
-from support.verbs import answer, cut_off, restart, submit, until
-from support.worlds import with_old_host
+from support.verbs import answer, cut_off, submit, until
+from support.worlds import world_of
 
 from ringipam.api.leases import Allocate, Release
 from ringipam.core.wire.gossip import CompareRegister, StoreDocuments
@@ -248,24 +248,10 @@ def test_a_command_can_be_repeated_after_its_host_has_crashed(verb: object, stat
     assert states(world, "h3") == ({"web": "active"} if state == "proposed" else {})
 
 
-def test_a_host_of_release_0_3_holds_up_a_new_set_until_it_is_upgraded() -> None:
-    world = with_old_host()
+def test_a_host_that_knows_no_sets_holds_up_a_new_set() -> None:
+    world = world_of()
     apply(world, POOLS)
+    world.hosts["h3"].peer.receipts.kinds.clear()
 
     assert "an earlier release runs on h3 (upgrade it)" in refused(world, "h2", add()).message
-    assert "no answer from h3 (start or upgrade it" in refused(world, "h1", add()).message
     assert documents(world) == []
-    assert world.network.linked("h2", "h3")
-
-    old, world.hosts["h3"].core = world.hosts["h3"].core, None
-    restart(world, "h3", run_ms=10_000)
-    done(world, "h1", add())
-
-    world.hosts["h3"].core = old
-    restart(world, "h3", run_ms=10_000)
-    address = leased(answer(world, "h3", Allocate("old", None, 5_000, pool="servers"))).at
-    name = done(world, "h2", lease("new"))["name"]
-    assert holders(world) == {f"web-{address % 64:03}": "old", name: "new"}
-    assert "h3" in refused(world, "h2", remove()).message
-    until(world, lambda: world.converged, 30_000, 100)
-    assert world.network.linked("h2", "h3")

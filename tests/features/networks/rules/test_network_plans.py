@@ -28,18 +28,15 @@ from ringipam.model.lease import ROLE, VIA, gateway_id
 from ringipam.model.networks import TAG
 from ringipam.model.plan import POOLS_MAX, Plan, Pool, read_plan
 from sim.world.cluster import World
-from sim.world.releases import ARCHIVES, released
 
 RANGE = "10.32.0.0/16"
 
 
-def ring(seed: int = 1, *, older: str = "", checked: bool = True, **settings) -> World:
-    """Three hosts that filter. The host `older` runs release 0.4."""
-    core = released(ARCHIVES["0.4"]) if older else None
-    world = World(seed, address_range=RANGE, released=core, start=False, checked=checked)
+def ring(seed: int = 1, *, without_filter: str = "", checked: bool = True, **settings) -> World:
+    """Three hosts that filter, apart from the host `without_filter`."""
+    world = World(seed, address_range=RANGE, start=False, checked=checked)
     for name, host in world.hosts.items():
-        host.core = core if name == older else None
-        host.settings = replace(host.settings, tags=() if name == older else (TAG,), **settings)
+        host.settings = replace(host.settings, tags=() if name == without_filter else (TAG,), **settings)
         host.start()
     answer(world, "h1", Prime(10_000))
     world.run_for(5_000)
@@ -113,9 +110,8 @@ def test_a_silent_host_is_named_and_a_subnet_goes_on_without_it() -> None:
     assert "h3" in answer(world, "h1", CreateNetwork("red", subnet=subnet))["warnings"][0]
 
 
-def test_a_host_of_release_0_4_is_left_out_and_its_apply_opens_nothing() -> None:
-    world = ring(older="h3")
-    refusal(world, "h1", CreateNetwork("red"), NotReadyError, "an earlier release runs on h3")
+def test_a_host_without_a_filter_is_left_out_and_a_lost_pool_is_restored() -> None:
+    world = ring(without_filter="h3")
     create(world, "red", subnet=parse_cidr("10.32.240.0/20"))
     before = plan(world)
 
@@ -123,7 +119,8 @@ def test_a_host_of_release_0_4_is_left_out_and_its_apply_opens_nothing() -> None
     assert "h3 cannot keep networks apart" in " ".join(answer(world, "h2", ShowStatus())["warnings"])
     refusal(world, "h3", Allocate("db", None, 2_000, pool="red"), OutOfRangeError)
 
-    assert answer(world, "h3", Apply(Plan()))["changes"]
+    world.hosts["h3"].peer.planner.table_checks.clear()
+    assert answer(world, "h3", Apply(Plan(tables=world.hosts["h3"].peer.shared.plan.tables)))["changes"]
     world.run_for(3_000)
     assert plan(world) == before
 

@@ -25,7 +25,6 @@ from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.features.nodes import declarations, removing
 from ringipam.model.address import parse_address
 from sim.world.cluster import World
-from sim.world.releases import ARCHIVES, released
 
 FIRST_THREE = nodes("h1", "h2", "h3")
 
@@ -343,18 +342,3 @@ def test_hosts_that_want_the_same_slot_all_get_one_until_none_is_left(monkeypatc
 
 def test_without_the_option_no_document_is_written() -> None:
     assert not slots(ring_of(2, without_option=("h1", "h2")))
-
-
-def test_no_slot_is_added_while_a_host_of_release_0_3_has_no_room_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    world = ring_of(2)
-    older = world.add_host("h3", "observer", ["h1"])
-    older.core = released(ARCHIVES["0.3"])
-    older.start()
-    world.run_for(10_000)
-    monkeypatch.setattr("ringipam.core.older.NAMES_MAX", 1)
-
-    join(world, "h4")
-    world.run_for(10_000)
-
-    assert len(slots(world)) == 2
-    assert warnings(world, "h4", "no room")

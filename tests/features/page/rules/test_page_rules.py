@@ -13,8 +13,6 @@ from ringipam.errors import RequestError
 from ringipam.features.page.glances import REFRESH_MS
 from ringipam.features.page.requests import Find, ShowHosts, ShowMap
 from ringipam.model.address import parse_cidr
-from sim.world.cluster import World
-from sim.world.releases import ARCHIVES, released
 
 RANGE = "10.0.0.0/16"
 
@@ -79,25 +77,6 @@ def test_containers_are_counted_apart_from_blocks_gateways_and_users():
     assert (found["containers"], found["in_blocks"], found["uncounted"]) == (before + 1, 256, [])
     assert (share["containers"], share["in_blocks"]) == (7 + 1, 256)
     assert shown(world, f"{block.address}/28")["in_blocks"] == 16
-
-
-def test_a_host_of_release_0_4_counts_no_containers_and_is_named():
-    core = released(ARCHIVES["0.4"])
-    world = World(hosts=3, address_range=RANGE, released=core, start=False)
-    for name, host in world.hosts.items():
-        host.core = core if name == "h2" else None
-        host.start()
-    for host in world.hosts:
-        allocate(world, host, [f"{host}-a", f"{host}-b"])
-    world.run_for(5_000)
-
-    found, shares = shown(world), [host["ranges"][0] for host in hosts(world).values()]
-    on_older = answer(world, "h2", ShowMap(parse_cidr(RANGE))), answer(world, "h2", ShowHosts())
-
-    assert (total(found, "leased"), found["containers"], found["uncounted"]) == (6, 4, ["h2"])
-    assert [(share["leased"], share["containers"]) for share in shares] == [(2, 2), (2, None), (2, 2)]
-    assert total(on_older[0], "leased") == 6
-    assert [host["hears"] for host in on_older[1]["hosts"]] == [[1, 2], [0, 2], [0, 1]]
 
 
 def test_a_map_of_one_address_names_its_owner():

@@ -17,7 +17,6 @@ from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyErr
 from ringipam.features.pods.requests import ChooseKept, Chosen, ForgetKept, ShowKept
 from ringipam.model.address import parse_address, parse_cidr
 from sim.world.cluster import World
-from sim.world.releases import ARCHIVES, released
 
 
 def exhaust(world: World, host: str, prefix: str) -> set[str]:
@@ -244,35 +243,6 @@ def test_pods_beyond_the_limit_get_ordinary_addresses_and_status_warns(monkeypat
     assert "which is the limit" in warnings(world, "h2")
     stop(world, "h1", "c0")
     assert start(world, "h2", "again") == addresses[0]
-
-
-def test_no_documents_are_added_beyond_the_limit_of_release_0_3_until_it_is_upgraded(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    line = {"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]}  # h1 cannot see the release of h3
-    init = {"h1": "alone", "h2": "observer", "h3": "observer"}
-    world = World(hosts=3, init=init.get, dial=line.__getitem__, linked=line, checked=False, start=False)
-    world.hosts["h3"].core = released(ARCHIVES["0.3"])
-    for host in world.hosts.values():
-        host.start()
-    assert isinstance(answer(world, "h1", Allocate("first", None, 15_000)), Leased)
-    world.run_for(5_000)
-    apply(world, KEEP)
-    first = start(world, "h1", "a")
-    world.run_for(12_000)
-    monkeypatch.setattr("ringipam.core.older.NAMES_MAX", 1)
-
-    second = start(world, "h1", "b", "pg-1")
-    world.run_for(12_000)
-    assert kept(world) == [("db/pg-0", first)]
-    assert "release 0.3 would drop shared documents: upgrade h3" in warnings(world, "h1")
-
-    world.crash("h3")
-    world.hosts["h3"].core = None
-    world.restart("h3")
-    world.run_for(40_000)
-    assert kept(world) == [("db/pg-0", first), ("db/pg-1", second)]
-    assert "release 0.3" not in warnings(world, "h1")
 
 
 def test_a_cluster_without_the_table_keeps_nothing() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec import convert
 from support.verbs import answer, refusal, restart, submit, until, warnings
-from support.worlds import leases_on, with_old_host, world_of
+from support.worlds import leases_on, world_of
 
 from ringipam.api.cluster import AddRange, Apply
 from ringipam.api.host import LookAround
@@ -370,10 +370,10 @@ def test_a_retired_range_gives_nothing_to_anybody_until_it_is_restored() -> None
     assert routed(world, "h1")
 
 
-def test_a_host_of_release_0_3_goes_on_issuing_and_keeps_the_range_from_being_retired() -> None:
-    world = two_ranges(with_old_host())
+def test_a_host_that_knows_no_closed_ranges_keeps_the_range_from_being_retired() -> None:
+    world = two_ranges()
+    world.hosts["h3"].peer.receipts.kinds.clear()
 
     assert perform(world, "h2", DrainRange(OLD))["reason"] == "an earlier release runs on h3 (upgrade it)"
     with pytest.raises(NotReadyError, match="was not retired: an earlier release runs on h3"):
         perform(world, "h2", RetireRange(OLD))
-    assert [range_of(world, host, f"on-{host}") for host in world.hosts] == [NEW, NEW, OLD]

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import pytest
 from support.verbs import answer, refusal, submit, until
-from support.worlds import with_old_host, world_of
-from token_worlds import POOLS, WAITS, accepts, apply, caller, id_of, plan, storing
+from support.worlds import world_of
+from token_worlds import WAITS, accepts, apply, caller, id_of, plan, storing
 
 from ringipam.api.cluster import Leave
-from ringipam.api.leases import Allocate
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.tenants.requests import RevokeToken, ShowTokens
-from ringipam.model.address import parse_cidr
 
 HOSTS = "h1", "h2", "h3"
 
@@ -139,31 +137,3 @@ def test_the_number_of_tokens_is_limited(monkeypatch):
     assert answer(world, "h1", storing(3))["id"] == id_of(3)
     answer(world, "h1", RevokeToken(id_of(2)))
     refusal(world, "h1", storing(4), RequestError, "has made 3 tokens, which is the limit")
-
-
-def test_a_host_of_release_0_3_keeps_its_links_and_honours_the_pools_and_tokens_count_for_it(monkeypatch):
-    world = with_old_host()
-    apply(world, plan(acme=["a"]))
-    answer(world, "h1", storing(1, tenant="acme"))
-    answer(world, "h1", storing(2))
-    world.run_for(12_000)
-    link = world.hosts["h2"].peer.links.link_to(world.hosts["h3"].settings.peer)
-
-    assert answer(world, "h2", RevokeToken(id_of(2))) == {"id": id_of(2)}
-    assert f"token/{id_of(1)}" in world.hosts["h3"].disk.durable.documents
-    spans = [parse_cidr(pool["cidr"]).range for pool in POOLS.values()]
-    leases = [answer(world, "h3", Allocate(f"c{number}", None, 5_000)).lease for number in range(100)]
-    assert not any(lease.at in span for lease in leases for span in spans)
-    assert world.hosts["h2"].peer.links.link_to(world.hosts["h3"].settings.peer) == link is not None
-
-    # h1 has no link with h3. The limit is reached only if the revoked token counts too.
-    monkeypatch.setattr("ringipam.core.older.NAMES_MAX", world.hosts["h1"].peer.shared.counted + 2)
-    error = refusal(world, "h1", storing(3), RequestError)
-    assert error.message.endswith("release 0.3 would drop shared documents: upgrade h3")
-
-    world.crash("h3")
-    world.hosts["h3"].core = None
-    world.restart("h3")
-    world.run_for(30_000)
-    assert answer(world, "h1", storing(3))["id"] == id_of(3)
-    assert [accepts(world, "h3", number) for number in (1, 2)] == [True, False]

@@ -1,0 +1,68 @@
+"""A host without networks pays nothing for the feature."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from boxes import WAIT_S
+from docker_boxes import MARKS, Host, docker_hosts, ringipam, start, view
+
+sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
+
+from daemons import until
+
+pytestmark = MARKS
+SHOP = "10.32.16.0/24"
+ROUTES_AND_BRIDGES = (
+    "ip route; ip rule; grep . /proc/sys/net/ipv4/conf/*/proxy_arp /proc/sys/net/ipv4/neigh/*/proxy_delay"
+)
+RULES = "nft --stateless list ruleset; iptables-save | grep '^-A'"
+WITHOUT_THE_FEATURE = """
+import ringipam.features as features
+features.FEATURES = tuple(name for name in features.FEATURES if name != "networks")
+"""
+
+
+def lines(host: Host, script: str) -> list[str]:
+    return sorted(host.enter("sh", "-ec", script).splitlines())
+
+
+def test_without_networks_a_host_has_the_rules_routes_and_bridges_that_it_has_without_the_feature() -> None:
+    with docker_hosts() as hosts:
+        h1, h2 = hosts
+        for host in hosts:
+            host.network("plain")
+        near, far = start(h2, "near", "plain"), start(h1, "far", "plain")
+        near.await_reach(far.address)
+        far.await_reach(near.address)
+        h2.stop_ringipam()
+        before = {ROUTES_AND_BRIDGES: lines(h2, ROUTES_AND_BRIDGES)}
+
+        def check() -> None:
+            def now() -> dict[str, list[str]]:
+                return {script: lines(h2, script) for script in before}
+
+            with suppress(AssertionError):  # the next line shows the difference
+                until("all is as before", lambda: now() == before, WAIT_S)
+            assert now() == before
+
+        def start_afresh(more: str = "") -> None:
+            ringipam(h2, "routes", "--remove")
+            assert "RINGIPAM" not in h2.enter("sh", "-ec", RULES)
+            h2.start_ringipam(more=more)
+            until("it has its rules", lambda: "RINGIPAM" in h2.enter("iptables", "-t", "nat", "-S"), WAIT_S)
+            far.await_reach(near.address)
+            check()
+
+        start_afresh(WITHOUT_THE_FEATURE)
+        assert "networks" not in view(h2, "networks")
+        h2.stop_ringipam()
+        before[RULES] = lines(h2, RULES)
+        start_afresh()
+
+        ringipam(h2, "network", "create", "brief", "--subnet", SHOP)
+        until("there is a filter", lambda: "chain networks" in h2.enter("nft", "list", "ruleset"), WAIT_S)
+        ringipam(h2, "network", "remove", "brief")
+        check()
