@@ -20,11 +20,12 @@ from daemons import until
 from lab import run
 from release import FIRST, HERE, LATEST, RELEASES, Release
 from support.releases import with_features
-from write_data import Host, ask, running, schema
+from write_data import WITH_ROUTES, Host, ask, running, schema
 
 TODAY = (sys.executable, "-m", "ringipam")
 WITHOUT_MIGRATION = [commit for commit in RELEASES if commit != FIRST]
 """test_migration.py has the data of the first release."""
+WITH_A_TUNNEL = [commit for commit in RELEASES if WITH_ROUTES in Release(commit, Path()).expected]
 
 
 def free_endpoints(count: int) -> list[str]:
@@ -34,15 +35,16 @@ def free_endpoints(count: int) -> list[str]:
 
 
 def hosts_of(release: Release, program: Sequence[str]) -> list[Host]:
-    """The hosts whose data this release has written, with a `program` that opens it."""
-    endpoints = free_endpoints(len(release.expected))
+    """The ring whose data this release has written, with a `program` that opens it."""
+    names = [name for name in release.expected if name != WITH_ROUTES]
+    endpoints = free_endpoints(len(names))
     return [
         Host(
             *(program, release.data, name, endpoints[number]),
             *(endpoint for endpoint in endpoints if endpoint != endpoints[number]),
-            options=expected["options"],
+            options=release.expected[name]["options"],
         )
-        for number, (name, expected) in enumerate(release.expected.items())
+        for number, name in enumerate(names)
     ]
 
 
@@ -81,13 +83,8 @@ def compare(hosts: Sequence[Host], release: Release) -> None:
 
 
 @pytest.fixture
-def inside(commit: str) -> Iterator[tuple[str, ...]]:
-    """What stands before a daemon's command. Hosts that keep routes get a network namespace, which needs root."""
-    if all("direct" not in host["options"] for host in Release(commit, Path()).expected.values()):
-        yield ()
-        return
-    if os.geteuid() != 0 or not all(map(shutil.which, ("ip", "nft", "wireguard-go"))):
-        pytest.skip("needs root, ip, nft and wireguard-go")
+def inside() -> Iterator[tuple[str, ...]]:
+    """The words that run a command in a network namespace of this test."""
     name = f"data-{token_hex(4)}"
     run("ip", "netns", "add", name)
     try:
@@ -110,23 +107,40 @@ def test_every_release_before_this_one_has_its_data_tested() -> None:
 
 
 @pytest.mark.parametrize("commit", with_features(WITHOUT_MIGRATION))
-def test_the_data_of_a_release_open_whole(tmp_path: Path, commit: str, inside: tuple[str, ...]) -> None:
+def test_the_data_of_a_release_open_whole(tmp_path: Path, commit: str) -> None:
     release = Release(commit, tmp_path)
-    hosts = hosts_of(release, (*inside, *TODAY))
+    hosts = hosts_of(release, TODAY)
 
     with running(hosts):
         compare(hosts, release)
 
 
-@pytest.mark.parametrize("commit", with_features([LATEST]))
-def test_the_latest_release_takes_its_data_back(tmp_path: Path, commit: str, inside: tuple[str, ...]) -> None:
+@pytest.mark.root
+@pytest.mark.skipif(not all(map(shutil.which, ("nft", "wireguard-go"))), reason="needs nft and wireguard-go")
+@pytest.mark.parametrize("commit", with_features(WITH_A_TUNNEL))
+def test_a_host_keeps_the_leases_of_its_guest_and_its_tunnel(
+    tmp_path: Path, commit: str, inside: tuple[str, ...]
+) -> None:
     release = Release(commit, tmp_path)
-    hosts = hosts_of(release, (*inside, *TODAY))
+    expected = release.expected[WITH_ROUTES]
+    addresses = [lease["address"] for lease in expected["leases"] if lease["id"] == "gateway:tunnel"]
+    host = Host((*inside, *TODAY), release.data, WITH_ROUTES, *free_endpoints(1), options=expected["options"])
+    assert (len(addresses), len(expected["leases"])) == (2, 3)
+
+    with running([host]):
+        until("the tunnel has its addresses", lambda: ask(host.socket, "/v1/tunnels")["addresses"] == addresses, 60)
+        compare([host], release)
+
+
+@pytest.mark.parametrize("commit", with_features([LATEST]))
+def test_the_latest_release_takes_its_data_back(tmp_path: Path, commit: str) -> None:
+    release = Release(commit, tmp_path)
+    hosts = hosts_of(release, TODAY)
     before = {schema(host.data) for host in hosts}
     with running(hosts):
         compare(hosts, release)
 
-    downgraded = hosts_of(release, (*inside, *release.program))
+    downgraded = hosts_of(release, release.program)
     if {schema(host.data) for host in hosts} == before:
         with running(downgraded):
             compare(downgraded, release)

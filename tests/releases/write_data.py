@@ -345,9 +345,8 @@ def _lease_all_classes(host: Host, other: str) -> None:
     docker_block(host, v6=False)
 
 
-def write_latest(release: Release, directory: Path) -> View:
+def _three_hosts(release: Release, directory: Path) -> View:
     """Three hosts with one ring for both families, and a plan."""
-    _leave_the_machines_network()
     excluded = ("10.32.0.3", "10.32.0.6", "fd00:32::3", "fd00:32::6")
     options = ("--iprange", "10.32.0.0/20", "--iprange", "fd00:32::/64", "--exclude", *excluded, "--routes", "off")
     tags = ("core", "edge", "core")
@@ -371,23 +370,20 @@ def write_latest(release: Release, directory: Path) -> View:
         hosts[2].cli("machine", "attach", "h2-machine", user)
         _share_and_close(hosts)
         _add_network_and_tunnels(hosts)
-        _connect_guest(release, hosts[-1])
         settle(hosts, "")
         for host in hosts:
             for address in host.cli("lookup", f"{host.name}-c1").split():
                 host.release(f"{host.name}-c1", address.partition("/")[0])
-        written = {
-            host.name: {
-                **_held(host),
-                "rings": [seen_by(host)],
-                "plan": host.json("export")["plan"],
-                "machines": host.json("machine", "list")["machines"],
-                "views": _views(host),
-            }
-            for host in hosts
-        }
-    subprocess.run(["ip", "link", "delete", "ringipam-6783"], check=True)  # ends wireguard-go
-    return written
+        return {host.name: {**_shown(host), "views": _views(host)} for host in hosts}
+
+
+def _shown(host: Host) -> View:
+    return {
+        **_held(host),
+        "rings": [seen_by(host)],
+        "plan": host.json("export")["plan"],
+        "machines": host.json("machine", "list")["machines"],
+    }
 
 
 def _views(host: Host) -> View:
@@ -497,6 +493,8 @@ def _share_and_close(hosts: Sequence[Host]) -> None:
 # ── a network, tunnels and a guest ────────────────────────────────────────────────────────────────
 
 NEW_NETWORK_NAMESPACE = 0x40000000
+WITH_ROUTES = "routing"
+"""The name of the host that keeps routes, which is in a ring of its own."""
 STORED_FIELDS = {"/v1/networks": "networks", "/v1/tunnels": "state"}
 """The other fields of these views depend on the running daemon."""
 
@@ -516,15 +514,15 @@ def _restart(host: Host, hosts: Sequence[Host], *options: str) -> None:
 
 
 def _add_network_and_tunnels(hosts: Sequence[Host]) -> None:
-    """The last host begins to keep routes. So it can lease an address in a network, and has a tunnel."""
+    """For a while, the last host keeps routes. So it can lease an address in a network."""
     routing = hosts[-1]
-    routing.options = (*routing.options, "--routes", "direct")
     _restart(routing, hosts, "--routes", "direct")
     routing.cli("range", "add", "10.56.0.0/22", "--yes")
     routing.cli("network", "create", "staging", "--subnet", "10.56.1.0/24")
     routing.cli("allocate", "staged", "--pool", "staging")
     routing.cli("tunnels", "on", "--force", "--timeout", "5")
     until("the tunnel has its addresses", lambda: len(routing.json("tunnels")["addresses"]) == 2, WAIT_S)
+    _restart(routing, hosts)
 
 
 CONNECT_GUEST = """
@@ -536,8 +534,28 @@ with Client(sys.argv[1]) as client:
 """
 
 
-def _connect_guest(release: Release, host: Host) -> None:
-    subprocess.run([sys.executable, "-P", "-c", CONNECT_GUEST, host.socket], env=release.environment, check=True)
+def _host_with_routes(release: Release, directory: Path) -> View:
+    """A ring of one host that keeps routes, with a guest in a network, and the leases of its tunnel.
+
+    It runs alone, as other daemons in its namespace would take the tunnel's addresses for their own.
+    """
+    options = ("--iprange", "10.32.0.0/20", "--iprange", "fd00:32::/64", "--routes", "direct")
+    host = Host(release.program, directory, WITH_ROUTES, "127.32.0.4:6783", options=options)
+    with running([host]):
+        host.cli("prime")
+        host.cli("network", "create", "staging", "--subnet", "10.32.8.0/24")
+        subprocess.run([sys.executable, "-P", "-c", CONNECT_GUEST, host.socket], env=release.environment, check=True)
+        host.cli("tunnels", "on")
+        until("the tunnel has its addresses", lambda: len(host.json("tunnels")["addresses"]) == 2, WAIT_S)
+        settle([host], "")
+        shown = _shown(host)
+    subprocess.run(["ip", "link", "delete", "ringipam-6783"], check=True)  # ends wireguard-go
+    return {host.name: shown}
+
+
+def write_latest(release: Release, directory: Path) -> View:
+    _leave_the_machines_network()
+    return _three_hosts(release, directory) | _host_with_routes(release, directory)
 
 
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────

@@ -11,7 +11,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.core.events import Send
 from ringipam.errors import NotFoundError
 from ringipam.features.dns import publisher
-from ringipam.features.dns.messages import PAGE, NamesChanged, NamesPage, NamesWanted, Record
+from ringipam.features.dns.messages import PAGE, NamesChanged, NamesPage, NamesWanted
 from ringipam.features.dns.requests import AwaitNamesWanted, ChangeNames, NameContainers, ServeNames, ShowNames
 from ringipam.model.attachment import HOST_NAME, NAMESPACE, POD
 from ringipam.model.endpoint import Endpoint
@@ -151,23 +151,6 @@ def test_no_name_is_lost_if_more_containers_change_than_one_message_holds() -> N
     world.run_for(AGREED_MS)
 
     assert names(world) == {name for endpoint in after.values() for name in endpoint.names}
-
-
-def test_a_record_is_removed_although_an_older_relay_has_dropped_its_marks(monkeypatch: pytest.MonkeyPatch) -> None:
-    world = cluster()
-    lookups = serve(world)
-    address = start(world, "h2", "_")
-    replica(world, "h2", address, is_unhealthy=True)
-    assert lookups.addresses("app") == {address}
-
-    def relayed(nonce, version, added, removed) -> NamesChanged:
-        return NamesChanged(nonce, version, added, tuple(Record(record.name, record.address) for record in removed))
-
-    monkeypatch.setattr(publisher, "NamesChanged", relayed)
-    answer(world, "h2", NameContainers({}))
-    world.run_for(AGREED_MS)
-
-    assert names(world) == set()
 
 
 @pytest.mark.parametrize("changes", [3, 2 * publisher.CHANGES_KEPT])

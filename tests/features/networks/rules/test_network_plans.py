@@ -119,8 +119,8 @@ def test_a_host_without_a_filter_is_left_out_and_a_lost_pool_is_restored() -> No
     assert "h3 cannot keep networks apart" in " ".join(answer(world, "h2", ShowStatus())["warnings"])
     refusal(world, "h3", Allocate("db", None, 2_000, pool="red"), OutOfRangeError)
 
-    world.hosts["h3"].peer.planner.table_checks.clear()
-    assert answer(world, "h3", Apply(Plan(tables=world.hosts["h3"].peer.shared.plan.tables)))["changes"]
+    world.hosts["h3"].peer.shared.change({"pool/red": ""})
+    assert "red" not in world.hosts["h3"].peer.shared.plan.pool
     world.run_for(3_000)
     assert plan(world) == before
 
