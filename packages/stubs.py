@@ -21,12 +21,10 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 from msgspec import Meta, UnsetType, structs
 
 from ringipam import features
-from ringipam.api import families
-from ringipam.api.config import Config
 from ringipam.api.events import EventsReport
 from ringipam.api.request import OPERATIONS, Operation, Report, dict_name
-from ringipam.api.views import ShowRing, ShowStatus
 from ringipam.client.daemon import written_out
+from ringipam.model.config import Config
 
 ROOT = Path(__file__).parents[1]
 WIDTH = 120
@@ -48,7 +46,7 @@ from os import PathLike
 from typing import Any, Literal
 
 from ringipam import results
-from ringipam.api import config
+from ringipam.model import config
 from ringipam.model.address import Address, Network
 from ringipam.model.public import Guest, Lease
 """
@@ -61,8 +59,6 @@ WIDER = {
     "tags": "str | Iterable[str]",
     "watch": f"{PATH} | Iterable[{PATH}]",
     "subnet": "str | Network | None",
-    "iprange6": "str | Network | None",
-    "subnet6": "str | Network | None",
     "listen": "str | Address | None",
     "advertise": "str | Address | None",
     "dns_listen": "str | Address",
@@ -118,12 +114,6 @@ class Results:
     def __init__(self) -> None:
         self.sources: dict[str, str] = {}
         self._reports: dict[str, type] = {}
-        self._old: dict[Any, dict[str, str]] = {}
-        for operation in OPERATIONS:
-            if issubclass(operation.kind, families.WITH_OLD_FIELDS):
-                self._old[operation.answer] = {families.IPV6: f'NotRequired["{dict_name(operation.answer)}"]'}
-            if operation.kind in (ShowStatus, ShowRing):
-                self._old[operation.answer]["universe"] = "str"
 
     def name_of(self, report: Any) -> str:
         name = dict_name(report)
@@ -141,9 +131,6 @@ class Results:
             may_lack = is_omitted or UnsetType in get_args(field.type)
             hints[field.encode_name] = f"NotRequired[{hint}]" if may_lack else hint
             notes[field.encode_name] = next(_descriptions(field.type), "")
-        for key, hint in self._old.get(report, {}).items():
-            hints[key] = hint
-            notes[key] = "Old: for programs of release 0.1."
         if any(map(keyword.iskeyword, hints)):
             items = "".join(f"{key!r}: {hint}," for key, hint in hints.items())
             return f"{name} = TypedDict({name!r}, {{{items}}})\n"

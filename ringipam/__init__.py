@@ -26,7 +26,6 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ringipam import results as results
-    from ringipam.api.legacy import DualStack, open_dual_stack
     from ringipam.api.node import Node
     from ringipam.api.typed import Config
     from ringipam.client.blocking import Client
@@ -60,7 +59,6 @@ __all__ = [
     "Client",
     "Config",
     "DaemonUnreachableError",
-    "DualStack",
     "FencedError",
     "ForbiddenError",
     "Guest",
@@ -77,7 +75,6 @@ __all__ = [
     "RingIpamError",
     "StoreError",
     "UnauthorizedError",
-    "open_dual_stack",
     "open_host",
     "open_node",
 ]
@@ -85,12 +82,10 @@ __all__ = [
 _MODULES = {
     "AsyncClient": "client.concurrent",
     "Client": "client.blocking",
-    "Config": "api.config",
-    "DualStack": "api.legacy",
+    "Config": "model.config",
     "Guest": "model.public",
     "Lease": "model.lease",
     "Node": "api.node",
-    "open_dual_stack": "api.legacy",
     "open_host": "embedded",
     "open_node": "library",
 }

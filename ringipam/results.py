@@ -155,6 +155,23 @@ class LeasedNameDict(TypedDict):
     lease: LeaseDict
 
 
+class ConflictDict(TypedDict):
+    first: str
+    last: str
+    peers: list[str]
+    leases: list[LeaseDict]
+    since: str
+    used_by: NotRequired[str]
+    """What uses the address without a lease."""
+    lost_leases: NotRequired[list[LeaseDict]]
+    """Their holders may still use the address."""
+    advice: str
+
+
+class ConflictsDict(TypedDict):
+    conflicts: list[ConflictDict]
+
+
 class NetworkDict(TypedDict):
     name: str
     subnets: list[str]
@@ -393,8 +410,6 @@ class LeasedNamesDict(TypedDict):
 
 class HeirsDict(TypedDict):
     heirs: dict[str, int]
-    ipv6: NotRequired["HeirsDict"]
-    """Old: for programs of release 0.1."""
 
 
 class LeftDict(TypedDict):
@@ -462,6 +477,40 @@ class OverviewDict(TypedDict):
     """Hosts whose leases are missing, as they cannot be reached."""
 
 
+class ShareDict(TypedDict):
+    """What a host has of a range."""
+
+    range: str
+    owned: int
+    free: int
+
+
+class PeerDict(TypedDict):
+    name: str
+    uid: str
+    address: str
+    state: str
+    owned: int
+    free: int
+    ranges: list[ShareDict]
+    last_seen_s: float | None
+    linked: bool
+    protocol: int | None
+    """Version of the protocol on the link; null if none."""
+    ignored: int
+    """Its messages that this release does not know."""
+    release: str | None
+    """Such as `0.5.0`, `0.4` or `before 0.4`; null if it is not known."""
+
+
+class PeersDict(TypedDict):
+    peers: list[PeerDict]
+    dialled: NotRequired[list[str]]
+    """The addresses from `launch` and `connect`, if any."""
+    forgotten: NotRequired[list[str]]
+    """The peers and addresses from `forget`, if any."""
+
+
 class PlanDict(TypedDict):
     plan: dict[str, Any]
     """The documents of the file, as JSON."""
@@ -477,7 +526,6 @@ RejoinDict = TypedDict(
         "becomes": str,
         "next": str,
         "once": str,
-        "ipv6": NotRequired["RejoinDict"],
     },
 )
 
@@ -490,6 +538,22 @@ class ResolvedDict(TypedDict):
 
 class RevokedDict(TypedDict):
     id: str
+
+
+class TokenDict(TypedDict):
+    first: str
+    last: str
+    size: int
+    owner: str
+    epoch: int
+    version: int
+    writer: str
+
+
+class RingDict(TypedDict):
+    ranges: list[str]
+    cluster: str | None
+    tokens: list[TokenDict]
 
 
 class RouteDict(TypedDict):
@@ -630,25 +694,6 @@ class ExplanationDict(TypedDict):
     """The name that is leased with the address."""
 
 
-class ConflictDict(TypedDict):
-    first: str
-    last: str
-    peers: list[str]
-    leases: list[LeaseDict]
-    since: str
-    used_by: NotRequired[str]
-    """What uses the address without a lease."""
-    lost_leases: NotRequired[list[LeaseDict]]
-    """Their holders may still use the address."""
-    advice: str
-
-
-class ConflictsDict(TypedDict):
-    conflicts: list[ConflictDict]
-    ipv6: NotRequired["ConflictsDict"]
-    """Old: for programs of release 0.1."""
-
-
 class GuestDict(TypedDict):
     """The network settings for the holder of a lease."""
 
@@ -663,42 +708,6 @@ class GuestDict(TypedDict):
     """The cluster's domain, if this host's DNS server is among them."""
     mtu: int | None
     """The largest packet that reaches other hosts; null if unknown."""
-
-
-class ShareDict(TypedDict):
-    """What a host has of a range."""
-
-    range: str
-    owned: int
-    free: int
-
-
-class PeerDict(TypedDict):
-    name: str
-    uid: str
-    address: str
-    state: str
-    owned: int
-    free: int
-    ranges: list[ShareDict]
-    last_seen_s: float | None
-    linked: bool
-    protocol: int | None
-    """Version of the protocol on the link; null if none."""
-    ignored: int
-    """Its messages that this release does not know."""
-    release: str | None
-    """Such as `0.5.0`, `0.4` or `before 0.4`; null if it is not known."""
-
-
-class PeersDict(TypedDict):
-    peers: list[PeerDict]
-    dialled: NotRequired[list[str]]
-    """The addresses from `launch` and `connect`, if any."""
-    forgotten: NotRequired[list[str]]
-    """The peers and addresses from `forget`, if any."""
-    ipv6: NotRequired["PeersDict"]
-    """Old: for programs of release 0.1."""
 
 
 class TargetDict(TypedDict):
@@ -723,28 +732,6 @@ class RemovalDict(TypedDict):
     hosts: NotRequired[list[TargetDict]]
     must_answer: NotRequired[list[str]]
     unreachable: NotRequired[list[str]]
-    ipv6: NotRequired["RemovalDict"]
-    """Old: for programs of release 0.1."""
-
-
-class TokenDict(TypedDict):
-    first: str
-    last: str
-    size: int
-    owner: str
-    epoch: int
-    version: int
-    writer: str
-
-
-class RingDict(TypedDict):
-    ranges: list[str]
-    cluster: str | None
-    tokens: list[TokenDict]
-    ipv6: NotRequired["RingDict"]
-    """Old: for programs of release 0.1."""
-    universe: str
-    """Old: for programs of release 0.1."""
 
 
 class NameDict(TypedDict):
@@ -803,10 +790,6 @@ class StatusDict(TypedDict):
     warnings: list[str]
     slow_commit_s: float
     """The longest commit of the last minute if it took 1 s or more, or 0."""
-    ipv6: NotRequired["StatusDict"]
-    """Old: for programs of release 0.1."""
-    universe: str
-    """Old: for programs of release 0.1."""
 
 
 class EventDict(TypedDict):

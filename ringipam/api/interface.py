@@ -9,15 +9,14 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Interface, IPv6Interface
-from typing import TYPE_CHECKING, Any, Literal, cast
+from typing import TYPE_CHECKING, Any, Literal
 
 from ringipam.api.cluster import RemovePeers, ShowPlan
-from ringipam.api.families import of_family
 from ringipam.api.guest import ShowGuest
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Leases, Reconcile, Release
 from ringipam.api.request import Verb
 from ringipam.api.typed import AsyncMethods
-from ringipam.api.views import ShowConflicts, ShowPeers, ShowRing, ShowStatus, ShowUsage
+from ringipam.api.views import ShowStatus, ShowUsage
 from ringipam.errors import ForbiddenError, NotFoundError, RequestError
 from ringipam.model.address import Address, Network, address_text, parse_address, parse_cidr
 from ringipam.model.arguments import as_number, as_text, as_text_mapping, as_texts, wrong_type
@@ -295,18 +294,6 @@ class Interface(AsyncMethods, ABC):
         """
         status: results.StatusDict = await self.perform(ShowStatus)
         return status
-
-    async def ring(self, family: int | None = None) -> results.RingDict:
-        """Return the owners of all addresses, as in `ringipam ring --json`. Old: `family`, 4 or 6."""
-        return cast("results.RingDict", of_family(await self.perform(ShowRing), family))
-
-    async def peers(self, family: int | None = None) -> results.PeersDict:
-        """Return the other members, as in `ringipam peers --json`. Old: `family`, 4 or 6."""
-        return cast("results.PeersDict", of_family(await self.perform(ShowPeers), family))
-
-    async def conflicts(self, family: int | None = None) -> results.ConflictsDict:
-        """Return the addresses that more than one host may use, as in `ringipam conflicts --json`. Old: `family`."""
-        return cast("results.ConflictsDict", of_family(await self.perform(ShowConflicts), family))
 
     async def remove_peers(
         self, *peers: str, off: bool = False, force: bool = False, dry_run: bool = False, timeout: float = USUAL_TIMEOUT

@@ -38,8 +38,7 @@ K = TypeVar("K", bound="type[Verb]")
 Json = dict[str, Any]
 Permission = Literal["public", "read", "allocate", "admin"]
 """Who may send a request. Each includes those before it."""
-Answer = Struct | dict[str, object] | RingIpamError | None
-"""A dictionary is a report to which the fields of earlier releases were added (ringipam.api.families)."""
+Answer = Struct | RingIpamError | None
 REQUIRED = Parameter.empty
 
 

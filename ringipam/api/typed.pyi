@@ -6,9 +6,9 @@ from os import PathLike
 from typing import Any, Literal
 
 from ringipam import results
-from ringipam.api import config
 from ringipam.features.importing.requests import Claim, KeptLease, MadeLease, NewMachine
 from ringipam.features.machines.requests import Addressed
+from ringipam.model import config
 from ringipam.model.address import Address, Network
 from ringipam.model.public import Guest, Lease
 
@@ -81,6 +81,9 @@ class AsyncMethods:
         :param id: The holder of the lease. The same id and subnet get the same lease.
         :param labels: Stored with the lease, for the caller's own use.
         :param timeout: Maximum wait in seconds."""
+
+    async def conflicts(self) -> results.ConflictsDict:
+        """Return the addresses that more than one host may use, as in `ringipam conflicts --json`."""
 
     async def connect(self, address: str | Address) -> None:
         """Connect to the host at `HOST:PORT`, and again whenever the connection is lost.
@@ -232,6 +235,9 @@ class AsyncMethods:
 
         :param by: What each row is about."""
 
+    async def peers(self) -> results.PeersDict:
+        """Return the other members, as in `ringipam peers --json`."""
+
     async def plan(self) -> results.PlanDict:
         """Return the address plan that all hosts share, and its `version`."""
 
@@ -292,6 +298,9 @@ class AsyncMethods:
         revoked all the same, but these hosts may accept it until they hear of that. The call can be repeated.
 
         :param id: The id of the token."""
+
+    async def ring(self) -> results.RingDict:
+        """Return the owners of all addresses, as in `ringipam ring --json`."""
 
     async def routes(self) -> results.RoutesDict:
         """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""
@@ -502,15 +511,6 @@ class BlockingMethods:
         >>> status["state"], status["leases"], status["warnings"]
         ('ready', 0, [])"""
 
-    def ring(self, family: int | None = None) -> results.RingDict:
-        """Return the owners of all addresses, as in `ringipam ring --json`. Old: `family`, 4 or 6."""
-
-    def peers(self, family: int | None = None) -> results.PeersDict:
-        """Return the other members, as in `ringipam peers --json`. Old: `family`, 4 or 6."""
-
-    def conflicts(self, family: int | None = None) -> results.ConflictsDict:
-        """Return the addresses that more than one host may use, as in `ringipam conflicts --json`. Old: `family`."""
-
     def remove_peers(
         self, *peers: str, off: bool = False, force: bool = False, dry_run: bool = False, timeout: float = 30.0
     ) -> results.RemovalDict:
@@ -587,6 +587,9 @@ class BlockingMethods:
         :param id: The holder of the lease. The same id and subnet get the same lease.
         :param labels: Stored with the lease, for the caller's own use.
         :param timeout: Maximum wait in seconds."""
+
+    def conflicts(self) -> results.ConflictsDict:
+        """Return the addresses that more than one host may use, as in `ringipam conflicts --json`."""
 
     def connect(self, address: str | Address) -> None:
         """Connect to the host at `HOST:PORT`, and again whenever the connection is lost.
@@ -736,6 +739,9 @@ class BlockingMethods:
 
         :param by: What each row is about."""
 
+    def peers(self) -> results.PeersDict:
+        """Return the other members, as in `ringipam peers --json`."""
+
     def plan(self) -> results.PlanDict:
         """Return the address plan that all hosts share, and its `version`."""
 
@@ -796,6 +802,9 @@ class BlockingMethods:
         revoked all the same, but these hosts may accept it until they hear of that. The call can be repeated.
 
         :param id: The id of the token."""
+
+    def ring(self) -> results.RingDict:
+        """Return the owners of all addresses, as in `ringipam ring --json`."""
 
     def routes(self) -> results.RoutesDict:
         """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""
@@ -875,8 +884,6 @@ class Config(config.Config):
         cni_dir: str | PathLike[str] | None = None,
         reap_after_s: float = 300.0,
         commands: Mapping[str, str] = ...,
-        iprange6: str | Network | None = None,
-        subnet6: str | Network | None = None,
         *,
         http_read_token_file: str | PathLike[str] | None = None,
         http_shared_tokens: bool = False,
@@ -961,6 +968,4 @@ class Config(config.Config):
         :param cni_dir: Whole host: where the CNI program stores releases while it is down. Default: `cni` in
             `data_dir`.
         :param commands: Whole host: command lines for the checks and hooks of groups, by name. They are not in the
-            address plan, as that is shared, and must not choose what runs on a host.
-        :param iprange6: Old: one more `iprange`, of IPv6.
-        :param subnet6: Old: the default subnet of `Node.node(6)`."""
+            address plan, as that is shared, and must not choose what runs on a host."""

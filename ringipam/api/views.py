@@ -2,30 +2,22 @@
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime
-from typing import Annotated, Literal, Self, TypeVar
+from typing import Annotated, Literal, Self
 
 from msgspec import UNSET, Meta, UnsetType
 
 from ringipam.api.fields import AddressField
 from ringipam.api.leases import LeaseReport
-from ringipam.api.request import Outer, Report, Request, about, served
+from ringipam.api.request import Report, Request, about, served
 from ringipam.model.address import Range, address_text
 from ringipam.model.closed import Closed
 from ringipam.model.config import ROUTES
 from ringipam.model.lease import Lease
 from ringipam.model.times import time_text
 
-R = TypeVar("R")
-
 RouteMode = Annotated[str, Meta(extra_json_schema={"enum": list(ROUTES)})]
 NodeState = Literal["ready", "idle", "electing", "no_space", "left", "fenced", "refusing"]
 RangeState = Annotated[Closed, about("Only for a range that the cluster is leaving.")] | UnsetType
-
-
-class View(Request[R], frozen=True):
-    """A view of which earlier releases had one for each family. Its handler ignores that (api/families.py)."""
-
-    family: Annotated[int | None, Outer("Old: only about ranges of this family.", int, Literal["4", "6"])] = None
 
 
 class NameReport(Report):
@@ -86,7 +78,7 @@ class StatusReport(Report):
 
 
 @served("GET /v1/status", "status", "read", method=False)
-class ShowStatus(View[StatusReport], frozen=True):
+class ShowStatus(Request[StatusReport], frozen=True):
     """Show the state of this node."""
 
 
@@ -106,9 +98,9 @@ class RingReport(Report):
     tokens: list[TokenReport]
 
 
-@served("GET /v1/ring", "ring", "read", method=False)
-class ShowRing(View[RingReport], frozen=True):
-    """Show which host owns which addresses."""
+@served("GET /v1/ring", "ring", "read")
+class ShowRing(Request[RingReport], frozen=True):
+    """Return the owners of all addresses, as in `ringipam ring --json`."""
 
 
 class PeerReport(NameReport):
@@ -130,9 +122,9 @@ class PeersReport(Report):
     forgotten: Annotated[list[str], about("The peers and addresses from `forget`, if any.")] | UnsetType = UNSET
 
 
-@served("GET /v1/peers", "peers", "read", method=False)
-class ShowPeers(View[PeersReport], frozen=True):
-    """Show the other members."""
+@served("GET /v1/peers", "peers", "read")
+class ShowPeers(Request[PeersReport], frozen=True):
+    """Return the other members, as in `ringipam peers --json`."""
 
 
 class ConflictReport(Report, kw_only=True):
@@ -172,9 +164,9 @@ class ConflictsReport(Report):
     conflicts: list[ConflictReport]
 
 
-@served("GET /v1/conflicts", "conflicts", "read", method=False)
-class ShowConflicts(View[ConflictsReport], frozen=True):
-    """Show addresses that more than one host may use."""
+@served("GET /v1/conflicts", "conflicts", "read")
+class ShowConflicts(Request[ConflictsReport], frozen=True):
+    """Return the addresses that more than one host may use, as in `ringipam conflicts --json`."""
 
 
 class PastLeaseReport(Report):

@@ -11,7 +11,6 @@ from dataclasses import fields
 from operator import methodcaller
 from pathlib import Path
 
-from ringipam.api.config import Config as PublicConfig
 from ringipam.errors import RequestError
 from ringipam.model.config import DNS_ADDRESS, SYSTEM_SOCKET, Config, load_config
 from ringipam.terminal import progress
@@ -157,8 +156,6 @@ def _other_options() -> Iterator[Argument]:
     yield flag("--kubernetes-remove-deleted", "remove the peers of deleted Nodes: your word that such machines are off")
     yield flag("--voter", "take no virtual addresses, only vote where they are up")
     yield flag("--insecure", "let anybody on the network be a peer")
-    yield argument("--iprange6", "CIDR", "old: one more --iprange, of IPv6")
-    yield argument("--subnet6", "CIDR", "old: no longer needed, as requests name their IPv6 subnet")
 
 
 def _launch(options: Namespace) -> int:
@@ -171,7 +168,7 @@ def _launch(options: Namespace) -> int:
         settings.pop("peers", None)  # use those in the configuration file
 
     def load() -> Config:
-        return load_config(file, settings, PublicConfig)
+        return load_config(file, settings)
 
     try:
         config = load()

@@ -562,14 +562,14 @@ def is_loopback(host: str) -> bool:
         return False
 
 
-def load_config(path: Path | None, options: Mapping[str, object], kind: type[Config] = Config) -> Config:
+def load_config(path: Path | None, options: Mapping[str, object]) -> Config:
     """Load the configuration, or raise RequestError.
 
     The command line takes precedence over the TOML file, and that over the files in its `additions`.
     """
     files = [*sorted(additions(path).glob("[!.]*.toml")), path] if path else []
-    settings = {name: value for file in files for name, value in read_settings(file, kind).items()} | {**options}
-    return kind(**settings)  # type: ignore[arg-type]  # the parser or msgspec has checked the types
+    settings = {name: value for file in files for name, value in read_settings(file).items()} | {**options}
+    return Config(**settings)  # type: ignore[arg-type]  # the parser or msgspec has checked the types
 
 
 def additions(path: Path) -> Path:
@@ -577,7 +577,7 @@ def additions(path: Path) -> Path:
     return Path(f"{path}.d")
 
 
-def read_settings(path: Path, kind: type[Config]) -> dict[str, object]:
+def read_settings(path: Path) -> dict[str, object]:
     import tomllib  # here, as only `launch` needs it
 
     text = read_text(path, f"the configuration {path}")
@@ -587,7 +587,7 @@ def read_settings(path: Path, kind: type[Config]) -> dict[str, object]:
         raise RequestError(f"cannot read the configuration {path}: {toml_problem(text, error)}") from None
     except RecursionError:
         raise RequestError(f"cannot read the configuration {path}: it is nested too deeply") from None
-    known = get_type_hints(kind)
+    known = get_type_hints(Config)
     settings: dict[str, object] = {}
     for name, value in data.items():
         key = name.replace("-", "_")

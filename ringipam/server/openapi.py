@@ -7,7 +7,6 @@ from typing import Annotated, Any
 
 from msgspec import UNSET, Meta, UnsetType, json
 
-from ringipam.api.families import add_old_fields
 from ringipam.api.leases import AllLeased, Leased, LeaseList, LeaseReport, LeasesReport
 from ringipam.api.request import Report, about, in_path
 from ringipam.server.routes import Route
@@ -81,7 +80,6 @@ def document(routes: Sequence[Route], version: str) -> Schema:
     }
     # The schema of the class `RingReport` is called `Ring`.
     renamed: Schema = json.decode(json.encode(found).replace(b'Report"', b'"'))
-    add_old_fields(renamed["components"]["schemas"])
     return renamed
 
 

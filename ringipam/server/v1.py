@@ -11,10 +11,8 @@ from urllib.parse import parse_qsl
 from msgspec import DecodeError, Struct, ValidationError, convert, json
 from msgspec.structs import asdict, fields
 
-from ringipam.api.families import of_family
 from ringipam.api.leases import AllLeased, Leased, LeaseList, Leases
 from ringipam.api.request import OPERATIONS, Operation, Verb, as_json
-from ringipam.api.views import View
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.server.http import Response
 from ringipam.server.routes import Arguments, Asker, Route
@@ -104,7 +102,7 @@ def _response(request: Verb, answer: object) -> Response:
         case LeaseList(leases):
             shown = {"leases": [lease.as_json() for lease in leases]}
         case _:
-            shown = of_family(as_json(answer) or {}, request.family if isinstance(request, View) else None)
+            shown = as_json(answer) or {}
     return json_response(OK, shown)
 
 

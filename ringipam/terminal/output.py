@@ -10,7 +10,6 @@ import sys
 from argparse import Namespace
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from io import TextIOWrapper
-from typing import Any
 
 from ringipam.errors import RequestError, RingIpamError
 
@@ -155,8 +154,3 @@ def size_text(size: int) -> str:
 
 def labels_text(labels: Mapping[str, str]) -> str:
     return ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
-
-
-def of_both_families(view: Mapping[str, Any], field: str) -> Any:
-    """Return a list or a count. A host that was launched with the old `--iprange6` has a part of it under `ipv6`."""
-    return view[field] + view["ipv6"][field] if "ipv6" in view else view[field]

@@ -12,7 +12,7 @@ import ringipam
 
 @pytest.mark.parametrize("name", ringipam.__all__)
 def test_every_public_name_is_there(name: str) -> None:
-    assert getattr(ringipam, name).__name__ == name.replace("DualStack", "Node")
+    assert getattr(ringipam, name).__name__ == name
     assert name in dir(ringipam)
 
 

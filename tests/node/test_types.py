@@ -4,7 +4,6 @@ import ast
 import dataclasses
 import inspect
 import json
-import pickle
 import pydoc
 import re
 import subprocess
@@ -48,8 +47,7 @@ async def own(ipam: ringipam.Node) -> None:{CALLS.replace("AWAIT", "await")}
 async def main() -> None:
     async with ringipam.open_node(config) as node:
         await own(node)
-        old: ringipam.DualStack = node
-        await node.connect_guest(await old.allocate("a"), tap=True)  # wrong
+        await node.connect_guest(await node.allocate("a"), tap=True)  # wrong
     async with ringipam.open_host(config) as host:
         await concurrent(host)
         guest: ringipam.Guest = await host.connect_guest(await host.allocate_all("a", []), netns="a")
@@ -138,17 +136,7 @@ async def test_completions_of_a_node_leave_out_what_only_a_daemon_needs(tmp_path
         names = set(dir(node))
 
     assert {"allocate", "release", "listening", "networks"} <= names
-    assert not names & {"run", "watch", "may_hold", "look_for_strays"}
-
-
-def test_todays_types_owe_nothing_to_the_old_names_which_still_lead_to_them():
-    kinds = (ringipam.Config, ringipam.Node, ringipam.Client, ringipam.AsyncClient)
-    config = ringipam.Config("10.32.0.0/24", iprange6="fd00:32::/64")
-    of_release_0_5 = pickle.dumps(config, 0).replace(b"ringipam.api.config", b"ringipam.api.legacy")
-
-    assert not [base for kind in kinds for base in kind.__mro__ if base.__module__ == "ringipam.api.legacy"]
-    assert pickle.loads(of_release_0_5) == config
-    assert issubclass(ringipam.Node, ringipam.DualStack)
+    assert not names & {"run", "watch", "may_hold"}
 
 
 def test_a_tilde_means_the_home_directory_unless_an_earlier_release_has_made_that_path(tmp_path, monkeypatch):

@@ -16,19 +16,22 @@ import pytest
 from daemons import until
 from effort import times
 from release import Release
-from write_data import Host, ask
+from write_data import Host, ask, running
 
 from ringipam import Config, open_node
 from ringipam.core.durable import Stored
 from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
-from ringipam.model.address import number_of, parse_address
+from ringipam.model.address import number_of, parse_address, parse_subnet
 from ringipam.model.lease import is_own_gateway
 from ringipam.node.store.earlier import KEPT
 from ringipam.node.store.inspection import inspect
 from ringipam.node.store.store import Store
 
 HOSTS = ("h1", "h2", "h3", "ipv4", "ipv6")
+IPV4 = "10.32.0.0/20"
+IPV6 = "fd00:32::/64"
+TODAY = (sys.executable, "-m", "ringipam")
 OPEN = """
 import sys
 from pathlib import Path
@@ -124,19 +127,41 @@ def test_a_gateway_of_docker_stays_shared(release: Release, tmp_path: Path) -> N
     assert inspect(host.data).sound
 
 
+def configured(directory: Path, *ranges: str) -> Config:
+    return Config(ranges, name="h1", data_dir=directory, listen="127.0.0.1:0", insecure=True)
+
+
+def test_a_host_with_two_rings_starts_with_a_second_iprange(release: Release, data: Path) -> None:
+    expected = release.expected["h1"]["leases"]
+    without_ipv6 = Host(TODAY, data, "h1", "127.0.0.1:0", options=("--iprange", IPV4, "--routes", "off"))
+    assert "add their range with a second --iprange" in without_ipv6.refuses()
+
+    host = Host(TODAY, data, "h1", "127.0.0.1:0", options=(*without_ipv6.options, "--iprange", IPV6))
+    with running([host]):
+        found = ask(host.socket, "/v1/leases")["leases"]
+        ranges = ask(host.socket, "/v1/ring")["ranges"]
+        new = [ask(host.socket, "/v1/leases", {"id": "new", "subnet": subnet})["address"] for subnet in ranges]
+
+    assert ranges == [IPV4, IPV6]
+    assert sorted(found, key=str) == sorted(expected, key=str)
+    assert [parse_address(address) in parse_subnet(IPV6).range for address in new] == [False, True]
+    assert not set(new) & {lease["address"] for lease in expected}
+
+
 async def test_a_node_for_ipv4_alone_does_not_take_the_ring_of_ipv6(release: Release, data: Path) -> None:
-    ranges = {"iprange": "10.32.0.0/20", "iprange6": "fd00:32::/64"}
-    config = Config(**ranges, name="h1", data_dir=data / "h1", listen="127.0.0.1:0", insecure=True)
     with pytest.raises(StoreError, match="open that of IPv6 first"):
-        async with open_node(config.of_family(4)):
+        async with open_node(configured(data / "h1", IPV4)):
             pass
 
-    async with open_node(config.of_family(6)) as second, open_node(config.of_family(4)) as first:
+    async with (
+        open_node(configured(data / "h1/ipv6", IPV6)) as second,
+        open_node(configured(data / "h1", IPV4)) as first,
+    ):
         found = [lease.lease for node in (first, second) for lease in await node.leases()]
 
     assert sorted(found) == sorted(one["lease"] for one in release.expected["h1"]["leases"])
     with pytest.raises(StoreError, match="a node for each family"):
-        async with open_node(config):
+        async with open_node(configured(data / "h1", IPV4, IPV6)):
             pass
 
 

@@ -11,7 +11,8 @@ from speaking import Speaker
 from ringipam import errors
 from ringipam.api.cluster import AddRange, Connect, Forget, Leave, Prime, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateAll, Leases, Reconcile, Release
-from ringipam.api.views import ShowConflicts, ShowPeers, ShowRing, ShowStatus, View
+from ringipam.api.request import Verb
+from ringipam.api.views import ShowConflicts, ShowPeers, ShowRing, ShowStatus
 from ringipam.errors import RingIpamError
 from ringipam.model.address import parse_address, parse_cidr
 
@@ -379,7 +380,7 @@ async def test_no_host_is_removed_unless_the_caller_says_that_it_is_off(http: Sp
 
 
 @pytest.mark.parametrize("what", [ShowStatus(), ShowRing(), ShowPeers(), ShowConflicts()])
-async def test_a_view_refuses_an_unknown_query(http: Speaker, book: FakeNode, what: View[Any]) -> None:
+async def test_a_view_refuses_an_unknown_query(http: Speaker, book: FakeNode, what: Verb) -> None:
     assert (await http("GET", f"/v1/{what.operation.name}")).status == 200
     answer = await http("GET", f"/v1/{what.operation.name}?range=6")
 

@@ -32,7 +32,7 @@ from ringipam.features.importing.subnets import Subnets
 from ringipam.model.address import enclosing, parse_address, parse_cidr, parse_interface
 from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease, is_nameless, with_helpers
 from ringipam.model.peers import GONE
-from ringipam.terminal.output import of_both_families, warn
+from ringipam.terminal.output import warn
 
 if TYPE_CHECKING:
     from ringipam import Client
@@ -99,7 +99,7 @@ def _maybe_released(listed: LeaseList, owners: Mapping[str, str], silent: int) -
 def _silent_owners(daemon: Client, listed: LeaseList) -> dict[str, str]:
     """Return the number of each lease whose address a silent host owns, with that host."""
     silent = [*listed.unreachable, *(copy.host for copy in listed.copied)]
-    tokens = of_both_families(daemon.ring(), "tokens") if silent else []
+    tokens = daemon.ring()["tokens"] if silent else []
     owners = SortedDict((parse_address(token["first"]), token["owner"]) for token in tokens)
     by_number = {}
     for lease in listed.leases:

@@ -19,7 +19,6 @@ from pathlib import Path
 
 import tomli_w
 
-from ringipam.api.config import Config as PublicConfig
 from ringipam.errors import RequestError
 from ringipam.features import FEATURES
 from ringipam.features.setup import podman_api, service
@@ -64,7 +63,7 @@ class Connections:
         self._options = options
         self._dialogue = dialogue
         self._record = record
-        self._own = read_settings(CONFIG, PublicConfig) if CONFIG.exists() else {}
+        self._own = read_settings(CONFIG) if CONFIG.exists() else {}
         """The settings that the operator has chosen."""
         self.before_the_start: list[Step] = []
         self.after_the_start: list[Step] = []
@@ -114,7 +113,7 @@ class Connections:
                 raise RequestError(f"{CONFIG} sets advertise = {own}: change it there, and reload the daemon")
             return
         settings = {"advertise": endpoint}
-        if not ADVERTISE_SETTINGS.exists() or read_settings(ADVERTISE_SETTINGS, PublicConfig) != settings:
+        if not ADVERTISE_SETTINGS.exists() or read_settings(ADVERTISE_SETTINGS) != settings:
             self.change_the_daemon = True
             write = partial(self._write_settings, ADVERTISE_SETTINGS, settings)
             self.before_the_start.append(Step(f"advertise {endpoint}: write {ADVERTISE_SETTINGS}", write))
@@ -139,7 +138,7 @@ class Connections:
         if has_dns and "docker-api" not in self.connected and self._reads_docker_api(question):
             self.connected.append("docker-api")
         settings = {} if "docker_plugin" in self._own else {"docker_plugin": str(DRIVER)}
-        there = read_settings(DOCKER_SETTINGS, PublicConfig) if DOCKER_SETTINGS.exists() else None
+        there = read_settings(DOCKER_SETTINGS) if DOCKER_SETTINGS.exists() else None
         if "docker-api" not in self.connected and "docker_plugin" not in self._own:
             settings["docker_api"] = "none"
         if settings and (there is None or ("docker_api" in there and "docker_api" not in settings)):
@@ -320,7 +319,7 @@ def _docker_group() -> grp.struct_group | None:
 
 
 def _says_no_api() -> bool:
-    return DOCKER_SETTINGS.exists() and "docker_api" in read_settings(DOCKER_SETTINGS, PublicConfig)
+    return DOCKER_SETTINGS.exists() and "docker_api" in read_settings(DOCKER_SETTINGS)
 
 
 def _is_free(address: tuple[str, int]) -> bool:

@@ -14,7 +14,6 @@ from pathlib import Path
 import tomli_w
 
 from ringipam import Client
-from ringipam.api.config import Config as PublicConfig
 from ringipam.client.tunnels import tunnel_mtu
 from ringipam.core import keys
 from ringipam.core.durable import Stored
@@ -339,7 +338,7 @@ class _Setup:
     # ── a host with a configuration ──────────────────────────────────────────────────────────────
 
     def _configured(self) -> tuple[Config, Role, Survey]:
-        config = load_config(CONFIG, {"data_dir": SYSTEM_DATA, "socket": SYSTEM_SOCKET}, PublicConfig)
+        config = load_config(CONFIG, {"data_dir": SYSTEM_DATA, "socket": SYSTEM_SOCKET})
         self._check_data_dir()
         if differences := ", ".join(self._differences(config)):
             more = "; `ringipam range add` adds a range" if differences.startswith("the range") else ""
@@ -372,7 +371,7 @@ class _Setup:
 
     def _check_data_dir(self) -> None:
         """The service ignores `data_dir`. With an empty directory, it could form a second ring."""
-        data_dir = load_config(CONFIG, {"init": "observer"}, PublicConfig).data_dir
+        data_dir = load_config(CONFIG, {"init": "observer"}).data_dir
         if not self._is_running and data_dir.resolve() != SYSTEM_DATA.resolve():
             raise RequestError(
                 f"{CONFIG} has data_dir = {data_dir}, but the service uses {SYSTEM_DATA}: stop the daemon, move its"

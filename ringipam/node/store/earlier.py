@@ -65,8 +65,8 @@ def check_second(config: Config) -> None:
         if families == {4} and first.exists() and _is_earlier(first) and _is_earlier(second):
             raise StoreError(
                 f"{second.parent} has IPv6 data of release 0.1, and no IPv6 range is configured. If this host"
-                " has used them until now, give --iprange6 as before, or if all hosts have a node for each family, open"
-                " that of IPv6 first. Otherwise move that directory away"
+                " has used them until now, add their range with a second --iprange. If all hosts have a node for each"
+                " family, open that of IPv6 first. Otherwise move that directory away"
             )
 
 
@@ -88,7 +88,7 @@ def migrate(directory: Directory) -> None:
 
 
 def _is_of_another_node(second: Path) -> bool:
-    """Whether a node for IPv6 alone has migrated it (`Config.of_family`)."""
+    """Whether a node for IPv6 alone has migrated it, with that directory as its `data_dir`."""
     with opened(second) as db:
         return schema.is_ours(db)
 

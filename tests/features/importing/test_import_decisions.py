@@ -72,13 +72,13 @@ def test_a_gateway_that_docker_does_not_show_is_kept(tmp_path: Path, more: dict,
     assert pool.get("gateway") == gateway
 
 
-def test_the_silent_owner_of_an_ipv6_address_is_found_with_the_old_option_iprange6() -> None:
+def test_the_silent_owner_of_an_ipv6_address_is_found() -> None:
     lease = Lease("1", "printer", ip_address("fd00::1"), 64, ip_network("fd00::/64"), "static", "h2", datetime.now(UTC))
     daemon = MagicMock(name="the daemon of h1")
     daemon.status.return_value = {"peer": {"name": "h1"}, "peers": {"alive": 1, "dead": 2}, "ranges": [], "subnet": ""}
     daemon.perform.return_value = LeaseList((lease,), ("h2", "h3"))
-    second = {"tokens": [{"first": "fd00::", "owner": "h2.0a1b2c3d4e5f"}]}
-    daemon.ring.return_value = {"tokens": [{"first": "10.32.0.0", "owner": "h1.0a1b2c3d4e5f"}], "ipv6": second}
+    tokens = [{"first": "10.32.0.0", "owner": "h1.0a1b2c3d4e5f"}, {"first": "fd00::", "owner": "h2.0a1b2c3d4e5f"}]
+    daemon.ring.return_value = {"tokens": tokens}
 
     assert "may have been released on h2" in look_at(daemon, []).doubts["1"]
 
