@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import locale
 import tomllib
 from pathlib import Path
 
@@ -29,6 +28,10 @@ def test_a_file_means_the_same_however_it_was_saved(encoding: str, end: str) -> 
 def test_what_is_not_text_is_refused_with_file_and_cause(tmp_path: Path) -> None:
     with pytest.raises(RequestError, match=r"cannot read f: line 2 .* save it as UTF-8"):
         decode("a\nBüro".encode("cp1252"), "f")
+    with pytest.raises(RequestError, match="line 2 is not text in UTF-8:"):
+        decode("a\n".encode("utf-8-sig") + b"\xfc", "f")
+    with pytest.raises(RequestError, match="line 2 is not text in UTF-16-LE:"):
+        decode("a\nb".encode("utf-16-le")[:-1], "f")
     with pytest.raises(RequestError, match="cannot read f: it is not text"):
         decode(b"PK\3\4\0\0\0\0", "f")
     with (tmp_path / "large").open("wb") as file:
@@ -61,8 +64,9 @@ def test_a_password_keeps_its_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert presented(f"{password}\r\n".encode()) == password.encode()
     assert presented(password.encode("utf-8-sig")) == password.encode("utf-8-sig")
     assert presented(password.encode("utf-16")) == password.encode()
-    monkeypatch.setattr(locale, "getpreferredencoding", lambda **_: "ascii")
-    assert presented(password.encode()) == password.encode()
+    assert presented("Büro\r\n".encode("latin-1")) == "Büro".encode()
+    with pytest.raises(RequestError, match="it is not text"):
+        presented(b"a\n\xe4\x02\x9b")
 
 
 @pytest.mark.parametrize(

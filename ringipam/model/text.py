@@ -5,7 +5,7 @@ The locale plays no part, so a file means the same on every host.
 
 from __future__ import annotations
 
-import codecs
+import json
 import re
 import sys
 from collections.abc import Collection, Sequence
@@ -14,12 +14,6 @@ from pathlib import Path
 from ringipam.errors import RequestError
 
 FILE_SIZE_MAX = 64 << 20
-MARKS = (
-    (codecs.BOM_UTF32_LE, "UTF-32"),  # it begins like that of UTF-16
-    (codecs.BOM_UTF32_BE, "UTF-32"),
-    (codecs.BOM_UTF16_LE, "UTF-16"),
-    (codecs.BOM_UTF16_BE, "UTF-16"),
-)
 SPACES = re.compile("[\u00a0\u2000-\u200a\u202f\u205f\u3000]")
 INVISIBLE = re.compile("[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060\ufeff]")
 """Soft hyphens, spaces without width, marks of direction and of byte order. They come along with what is pasted."""
@@ -66,26 +60,15 @@ def decode(data: bytes, name: str) -> str:
 def decode_exactly(data: bytes, name: str) -> str:
     """Return the characters of UTF-8, UTF-16 or UTF-32 as they are, or raise RequestError about `name`.
 
-    Other encodings cannot be told apart, so they are refused.
+    Without a byte order mark, UTF-16 and UTF-32 must begin with a Latin character. Other encodings cannot be told
+    apart, so they are refused.
     """
-    encoding = _encoding(data)
     try:
-        return data.decode(encoding)
+        return data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as error:
-        line = data[: error.start].decode(encoding, "replace").count("\n") + 1
+        line = error.object[: error.start].decode(error.encoding, "replace").count("\n") + 1
+        encoding = error.encoding.upper()
         raise RequestError(f"cannot read {name}: line {line} is not text in {encoding}: save it as UTF-8") from None
-
-
-def _encoding(data: bytes) -> str:
-    for mark, encoding in MARKS:
-        if data.startswith(mark):
-            return encoding
-    # Without a mark, UTF-16 shows by the zero byte beside each ASCII character.
-    even, odd = data[:512:2], data[1:512:2]
-    for zeros, others, encoding in ((odd, even, "UTF-16-LE"), (even, odd, "UTF-16-BE")):
-        if zeros.count(0) > len(zeros) / 2 > others.count(0):
-            return encoding
-    return "UTF-8"
 
 
 def plain(text: str) -> str:
