@@ -58,11 +58,6 @@ def lost(old: Surface, new: Surface, above: str = "") -> Iterator[str]:
             yield f"`{above}` now {key.removeprefix(DEMAND)}"
 
 
-def broken_promises(release: str, old: Surface, new: Surface) -> list[str]:
-    """The report for an operator of `release`, who upgrades to `new`."""
-    return [f"promise: programs written for {release} go on working: {what}" for what in lost(old, new)]
-
-
 # ── commands ──────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -148,16 +143,6 @@ def ask(path: Path, method: str, target: str, body: str = "") -> tuple[int, str]
         connection.close()
 
 
-def free_port() -> int:
-    """A port of loopback that is free, as the next one is, which earlier releases use for a second range."""
-    while True:
-        with socket.socket() as one, socket.socket() as other, suppress(OSError):
-            one.bind(("127.0.0.1", 0))
-            port: int = one.getsockname()[1]
-            other.bind(("127.0.0.1", port + 1))
-            return port
-
-
 @contextmanager
 def launched(directory: Path, command: Sequence[str], socket: str) -> Iterator[Path]:
     """Run a daemon in `directory`, and give its socket once it answers."""
@@ -177,9 +162,20 @@ def launched(directory: Path, command: Sequence[str], socket: str) -> Iterator[P
         daemon.wait(timeout=30)
 
 
-def http(*options: str) -> Surface:
+def http() -> Surface:
     own = ("--iprange", "10.32.0.0/12", "--listen", "127.0.0.1:0", "--name", "h1", "--data-dir", "data")
-    own += ("--socket", "api", "--docker-plugin", "docker", "--docker-api", "none", "--watch", "none", *options)
+    own += (
+        "--socket",
+        "api",
+        "--docker-plugin",
+        "docker",
+        "--docker-api",
+        "none",
+        "--watch",
+        "none",
+        "--routes",
+        "off",
+    )
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         with launched(directory, (sys.executable, "-P", "-m", "ringipam", "launch", *own), "api") as asked:
@@ -273,20 +269,11 @@ async def _in_use(directory: Path) -> dict[str, Surface]:
     async with ringipam.open_node(config) as node:
         known = {"Config": config, "Node": node, "Lease": await node.allocate("c1")}
         known |= {"Client": ringipam.Client("/nowhere"), "AsyncClient": ringipam.AsyncClient("/nowhere")}
-        found = {name: _members(one) for name, one in known.items()}
-    if "DualStack" in ringipam.__all__:
-        two = {"iprange": "10.32.0.0/12", "iprange6": "fd00::/48", "listen": f"127.0.0.1:{free_port()}"}
-        async with ringipam.open_dual_stack(ringipam.Config(**two, data_dir=directory / "two")) as both:
-            found["DualStack"] = _members(both)
-    return found
+        return {name: _members(one) for name, one in known.items()}
 
 
 def simulator() -> Surface:
-    """Everything in `ringipam_sim.__all__`. Releases before 0.4 lack that package, and would import today's."""
-    import ringipam
-
-    if not (Path(ringipam.__file__).parents[1] / "ringipam_sim").is_dir():
-        return {}
+    """Everything in `ringipam_sim.__all__`."""
     import ringipam_sim
 
     cluster = ringipam_sim.Cluster(hosts=1)
@@ -374,8 +361,7 @@ def main(pages: Sequence[str]) -> None:
     known = commands()
     names = [key[1:-2] for key in python_names() if key.endswith("=)")]
     logging.disable()
-    quiet = ("--routes", "off") if " --routes" in known["ringipam launch"] else ()
-    print(json.dumps({**known, **settings(names), **http(*quiet), **python(), **simulator(), **documented(pages)}))
+    print(json.dumps({**known, **settings(names), **http(), **python(), **simulator(), **documented(pages)}))
 
 
 def python_names() -> Surface:

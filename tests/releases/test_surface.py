@@ -1,4 +1,4 @@
-"""Programs written against an earlier release go on working: today has each command, path, field and function."""
+"""Programs written for the release before go on working: today has each command, path, field and function."""
 
 from __future__ import annotations
 
@@ -11,31 +11,45 @@ from pathlib import Path
 
 import pytest
 import surface
-from release import RELEASES, Release
+from release import LATEST, Release
 from support.releases import with_features
-from surface import CONFIGURATION, DOCKER, Surface, broken_promises
+from surface import CONFIGURATION, DOCKER, Surface, lost
 
-CORRECTED = {
-    ("65d34e1", "`GET /healthz answers default with text/plain`"): "its errors were JSON, other than the document said",
-    ("65d34e1", "`GET /readyz answers default with text/plain`"): "the same",
-    ("65d34e1", "`GET /metrics answers default with text/plain`"): "the same",
-    ("a8de303", "`GET /v1/status answers 200 with application/json.universe in every answer`"): "it is, but is old",
-    ("a8de303", "`GET /v1/ring answers 200 with application/json.universe in every answer`"): "the same",
-    ("a8de303", "`ringipam.Config(argument "): "0.2 has another order, so only names can serve both",
-    ("a8de303", "`ringipam.DualStack("): "only `open_dual_stack` creates it",
+VIEWS = ("status", "ring", "peers", "conflicts")
+WITH_IPV6 = (*(f"GET /v1/{view}" for view in VIEWS), "POST /v1/leave", "POST /v1/rejoin", "DELETE /v1/peers/{}")
+REMOVED = {
+    "ringipam launch --iprange6",
+    "ringipam launch --subnet6",
+    *(f"ringipam {view} --ipv6" for view in VIEWS[1:]),
+    *(f"{CONFIGURATION} {name}" for name in ("iprange6", "subnet6")),
+    *(f"GET /v1/{view}?family=" for view in VIEWS),
+    *(f"GET /v1/{view} answers 200 with application/json.universe" for view in ("status", "ring")),
+    *(f"{request} answers 200 with application/json.ipv6" for request in WITH_IPV6),
+    "ringipam.DualStack",
+    "ringipam.open_dual_stack",
+    *(f"ringipam.Config({name}=)" for name in ("iprange6", "subnet6")),
+    "ringipam.Config(argument 37 is iprange6)",
+    "ringipam.Config(argument 38 is subnet6)",
+    *(f"ringipam.Config.{name}" for name in ("iprange6", "subnet6", "universe", "universes", "of_family")),
+    *(f"ringipam.Node.{name}" for name in ("node", "notices", "warnings", "look_for_strays", "answered")),
+    *(
+        f"{kind}.{view}({parameter})"
+        for kind in ("ringipam.Node", "ringipam.Client", "ringipam.AsyncClient", "ringipam_sim.Host")
+        for view in VIEWS[1:]
+        for parameter in ("family=", "argument 1 is family")
+    ),
 }
-"""What a release had, or said to have, and is no loss. Each with the beginning of its line in the report, and why."""
+"""What was removed on purpose. The changelog gives the replacements. Empty this set after a release."""
 
 
 @pytest.fixture(scope="module")
 def surfaces(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Surface]:
-    """The surface of each release, and of `today`."""
-    releases = [Release(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES]
-    pages = [str(release.source / "docs/integrating.md") for release in releases]
-    environments = {release.commit: release.environment for release in releases} | {"today": None}
+    """The surface of the release before, and of `today`."""
+    release = Release(LATEST, tmp_path_factory.mktemp("release"))
+    command = [sys.executable, surface.__file__, str(release.source / "docs/integrating.md")]
+    environments = {LATEST: release.environment, "today": None}
 
     def read(environment: dict[str, str] | None) -> Surface:
-        command = [sys.executable, surface.__file__, *pages]
         done = subprocess.run(command, capture_output=True, text=True, check=False, env=environment, timeout=120)
         assert done.returncode == 0, done.stderr
         found: Surface = json.loads(done.stdout)
@@ -45,24 +59,10 @@ def surfaces(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Surface]:
         return dict(zip(environments, threads.map(read, environments.values()), strict=True))
 
 
-def is_corrected(release: str, line: str) -> bool:
-    beginning = f"promise: programs written for {release} go on working: "
-    return any(line.startswith(beginning + what) for commit, what in CORRECTED if commit == release)
-
-
 @pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "setup", "page")
-@pytest.mark.parametrize("release", with_features(RELEASES))
-def test_programs_written_for_a_release_find_all_that_they_use(surfaces: dict[str, Surface], release: str) -> None:
-    broken = broken_promises(release, surfaces[release], surfaces["today"])
-
-    assert [line for line in broken if not is_corrected(release, line)] == []
-
-
-def test_every_correction_is_one(surfaces: dict[str, Surface]) -> None:
-    broken = [line for release in RELEASES for line in broken_promises(release, surfaces[release], surfaces["today"])]
-
-    for release, what in CORRECTED:
-        assert any(f"for {release} go on working: {what}" in line for line in broken), (release, what)
+@pytest.mark.parametrize("release", with_features([LATEST]))
+def test_programs_find_all_that_was_not_removed_on_purpose(surfaces: dict[str, Surface], release: str) -> None:
+    assert set(lost(surfaces[release], surfaces["today"])) == {f"`{name}` is gone" for name in REMOVED}
 
 
 @pytest.mark.parametrize(
@@ -86,6 +86,7 @@ def test_every_correction_is_one(surfaces: dict[str, Surface]) -> None:
         ("ringipam.Lease", ".address"),
         ("ringipam.NoSpaceError", ".code == 'no_space'"),
         ("ringipam.kernel.addresses.add_address",),
+        ("ringipam_sim.Cluster", ".heal"),
     ],
     ids="".join,
 )
@@ -96,17 +97,7 @@ def test_what_is_lost_breaks_a_promise_that_the_report_names(surfaces: dict[str,
         inside = inside[key]
     del inside[part[-1]]
 
-    expected = f"promise: programs written for 65d34e1 go on working: `{''.join(part)}` is gone"
-    assert expected in broken_promises("65d34e1", surfaces["65d34e1"], less)
-
-
-def test_the_simulator_is_promised_since_release_0_4(surfaces: dict[str, Surface]) -> None:
-    less = deepcopy(surfaces["today"])
-    del less["ringipam_sim.Cluster"][".heal"]
-
-    expected = "promise: programs written for aa07e0e go on working: `ringipam_sim.Cluster.heal` is gone"
-    assert expected in broken_promises("aa07e0e", surfaces["aa07e0e"], less)
-    assert "ringipam_sim.Cluster" not in surfaces["6d3012d"]
+    assert f"`{''.join(part)}` is gone" in lost(surfaces[LATEST], less)
 
 
 @pytest.mark.parametrize(
@@ -123,8 +114,7 @@ def test_what_programs_must_give_and_did_not_know_breaks_it_too(
     more = deepcopy(surfaces["today"])
     more[where][surface.DEMAND + demand] = {}
 
-    expected = f"promise: programs written for 65d34e1 go on working: {report}"
-    assert expected in broken_promises("65d34e1", surfaces["65d34e1"], more)
+    assert report in lost(surfaces[LATEST], more)
 
 
 def test_a_page_names_its_modules(tmp_path: Path) -> None:
