@@ -164,18 +164,8 @@ def launched(directory: Path, command: Sequence[str], socket: str) -> Iterator[P
 
 def http() -> Surface:
     own = ("--iprange", "10.32.0.0/12", "--listen", "127.0.0.1:0", "--name", "h1", "--data-dir", "data")
-    own += (
-        "--socket",
-        "api",
-        "--docker-plugin",
-        "docker",
-        "--docker-api",
-        "none",
-        "--watch",
-        "none",
-        "--routes",
-        "off",
-    )
+    own += ("--socket", "api", "--docker-plugin", "docker", "--docker-api", "none", "--watch", "none")
+    own += ("--routes", "off")
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         with launched(directory, (sys.executable, "-P", "-m", "ringipam", "launch", *own), "api") as asked:

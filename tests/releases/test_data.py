@@ -74,7 +74,8 @@ def compare(hosts: Sequence[Host], release: Release) -> None:
         (ring,) = expected["rings"]
         check(host.json("list")["leases"], expected["leases"])
         check(ask(host.socket, "/v1/machines")["machines"], expected["machines"])
-        check(ask(host.socket, "/v1/status"), ring["status"])
+        status = ask(host.socket, "/v1/status")
+        check({**status, "universe": status["ranges"][0]["range"]}, ring["status"])  # its name up to release 0.6
         check(ask(host.socket, "/v1/peers")["peers"], ring["peers"], new="address")
         assert host.json("export")["plan"] == expected["plan"]
         assert ask(host.socket, "/v1/conflicts")["conflicts"] == ring["conflicts"] == []

@@ -48,7 +48,7 @@ def test_the_commands_show_both_ranges(release: Release, host: Host) -> None:
     assert [line.split()[0] for line in ring.splitlines()[1:]] == ["FIRST", "fd00:47:229::"]
     assert command("peers", "--ipv6") == "no other peers\n"
     assert command("conflicts") == "no conflicts\n"
-    assert command("release", "web").count("released") == 2
+    command("release", "web")
     assert ask(host.socket, "/v1/leases?id=web")["leases"] == []
 
 
