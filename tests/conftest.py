@@ -26,24 +26,7 @@ settings.load_profile("suite")
 gc.set_threshold(100_000, 20, 20)
 
 LONG = tomllib.loads((Path(__file__).parent / "long.toml").read_text())
-BEYOND_CI = (
-    *("sim/", "shell/", "fuzz/", "benchmarks/", "test_codec.py", "features/virtual/test_explore_leases.py"),
-    *("packages/test_first_day.py", "docker/test_docker_crashes.py"),
-    *("packages/test_image_plugins.py", "runtimes/test_kubernetes_changes.py"),
-    "runtimes/test_kubernetes_services.py",
-    *("runtimes/test_kubernetes_with_tunnels.py", "packages/test_names_with_systemd.py"),
-    *("features/dns/rules/", "features/guests/test_example_runtime.py", "features/nodes/", "features/pods/"),
-    *("hosts/test_hosts_removed.py", "hosts/test_hosts_without_memory.py", "hosts/test_recovery.py"),
-    *("features/machines/test_dhcp_after_lost_data.py", "packages/test_ansible_role.py"),
-    "hosts/test_tunnels_switch.py::test_status_and_the_metrics",
-    *("features/networks/test_application_on_two_hosts.py", "features/networks/test_networks_of_podman_5.py"),
-)
-"""The long tests of these do not fit into the 40 minutes of CI on a slow machine."""
-IN_CI = (
-    *("sim/test_strict_seeds.py", "sim/test_one_place_agrees.py"),
-    *("sim/test_features.py::test_no_address_has_two_users", "sim/test_features.py::test_every_feature"),
-)
-"""CI runs these all the same."""
+BEYOND_CI = tomllib.loads((Path(__file__).parent / "beyond_ci.toml").read_text())
 NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
 
 
@@ -65,19 +48,21 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         config.hook.pytest_deselected(items=without)
         items[:] = [item for item in items if not _lacks_a_feature(item)]
     for item in items:
-        if item.name.removeprefix("test_").startswith(
-            (*LONG.get(item.nodeid.partition("::")[0][len("tests/") :], ()),)
-        ):
+        if _is_listed(item, BEYOND_CI):
+            item.add_marker("beyond_ci")
+        if _is_listed(item, BEYOND_CI) or _is_listed(item, LONG):
             item.add_marker("long")
-            name = item.nodeid.removeprefix("tests/")
-            if name.startswith(BEYOND_CI) and not name.startswith(IN_CI):
-                item.add_marker("beyond_ci")
     slow = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: item.path not in slow)
     missing = _missing()
     for item in items:
         if item.get_closest_marker("root") and missing:
             item.add_marker(pytest.mark.skip(reason=f"needs {missing}"))
+
+
+def _is_listed(item: pytest.Item, tables: dict[str, dict[str, str]]) -> bool:
+    file = item.nodeid.partition("::")[0].removeprefix("tests/")
+    return item.name.removeprefix("test_").startswith(tuple(tables.get(file, ())))
 
 
 def _lacks_a_feature(item: pytest.Item) -> bool:

@@ -22,9 +22,10 @@ def test_every_folder_of_a_feature_is_in_the_list(tree: str) -> None:
     assert names - {"__init__"} <= {*FEATURES}
 
 
-def test_the_list_of_long_tests_names_tests_and_files_that_exist() -> None:
+@pytest.mark.parametrize("listed", ["long.toml", "beyond_ci.toml"])
+def test_a_list_of_long_tests_names_tests_and_files_that_exist(listed: str) -> None:
     tests = Path(__file__).parent
-    for name, rows in tomllib.loads((tests / "long.toml").read_text()).items():
+    for name, rows in tomllib.loads((tests / listed).read_text()).items():
         if name.startswith("features/") and name.split("/")[1] not in FEATURES:
             continue
         for beginning, instead in rows.items():
