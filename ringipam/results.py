@@ -77,8 +77,6 @@ class MapDict(TypedDict):
     """The containers with a lease in the block, on the hosts that have counted."""
     in_blocks: int
     """How many of the leased addresses are those of blocks, on the same hosts."""
-    uncounted: list[str]
-    """The hosts that have not counted. Their leases are only in `cells`."""
 
 
 class ChangeDict(TypedDict):
@@ -500,7 +498,7 @@ class PeerDict(TypedDict):
     ignored: int
     """Its messages that this release does not know."""
     release: str | None
-    """Such as `0.5.0`, `0.4` or `before 0.4`; null if it is not known."""
+    """Such as `0.6.0`; null if it is not known."""
 
 
 class PeersDict(TypedDict):

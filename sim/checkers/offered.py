@@ -32,7 +32,7 @@ def sources(verb: Allocate, ranges: Sequence[Cidr], host: Host) -> list[Source]:
 
 
 def closed(host: Host) -> Mapping[Cidr, str]:
-    """The ranges that a host knows to be draining or retired. Earlier releases know none."""
+    """The ranges that a host knows to be draining or retired. Runs with two releases close no ranges."""
     return read_closed(host.peer.shared.contents) if isinstance(host.peer, Peer) else {}
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from daemons import until
 from lab import Host, Lab, run
 from reaching import RANGES
 from rulesets import NETAVARK, nft, table
@@ -37,3 +38,16 @@ def test_all_of_our_rules_have_known_operators(tmp_path: Path) -> None:
 
         assert "ringipam0" in nft(host, "list table inet netavark")
         assert not unknown_operators(host)
+
+
+@pytest.mark.parametrize("hosts", [2, 1], ids=["with a peer", "without a peer"])
+def test_the_rule_that_release_0_3_has_left_is_replaced(tmp_path: Path, hosts: int) -> None:
+    left = f'ct status ! dnat ip saddr {RANGES[0]} ip daddr {RANGES[0]} accept comment "ringipam-6783 8bdaf102"'
+    with Lab(tmp_path, hosts, *RANGES) as lab, table(host := lab.hosts[0], "inet netavark", NETAVARK):
+        nft(host, f"insert rule inet netavark POSTROUTING {left}")
+        assert unknown_operators(host) == {"!"}
+
+        lab.launch_all()
+        host.allocate("first")
+
+        until("netavark can read its table", lambda: not unknown_operators(host), 60)

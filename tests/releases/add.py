@@ -12,19 +12,11 @@ import sys
 
 from release import HERE, LATEST, SOURCE
 
-PATHS = ("ringipam", "docs/integrating.md", "docs/examples", "pyproject.toml")
-SIMULATOR = ("ringipam_sim", "sim")
-"""Part of a release since 0.4."""
+PATHS = ("ringipam", "docs/integrating.md", "docs/examples", "pyproject.toml", "ringipam_sim", "sim")
 
 
 def git(*arguments: str) -> bytes:
     return subprocess.run(["git", *arguments], cwd=HERE.parent.parent, stdout=subprocess.PIPE, check=True).stdout
-
-
-def archive(commit: str) -> bytes:
-    """The source of a release as a tar file, which names the commit."""
-    has_simulator = git("ls-tree", commit, "ringipam_sim")
-    return git("archive", commit, *PATHS, *(SIMULATOR if has_simulator else ()))
 
 
 def main(commit: str) -> None:
@@ -32,7 +24,7 @@ def main(commit: str) -> None:
     name = whole[:7]
     folder = HERE / name
     folder.mkdir(exist_ok=True)
-    (folder / SOURCE).write_bytes(lzma.compress(archive(whole), preset=9))
+    (folder / SOURCE).write_bytes(lzma.compress(git("archive", whole, *PATHS), preset=9))
     if not (folder / "programs").exists():
         shutil.move(HERE / LATEST / "programs", folder / "programs")
     for tool in ("write_data.py", "programs.py"):

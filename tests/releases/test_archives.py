@@ -8,7 +8,7 @@ import subprocess
 import tarfile
 
 import pytest
-from add import archive
+from add import PATHS, git
 from release import FIRST, HERE, LATEST, SOURCE
 
 
@@ -31,4 +31,5 @@ def test_an_archive_has_the_source_of_its_commit(release: str) -> None:
         == 0
     )
     if is_known:  # a checkout without history has the archive alone
-        assert files(stored) == files(archive(commit))
+        paths = [path for path in PATHS if path in files(stored)]  # the first release has no simulator
+        assert files(stored) == files(git("archive", commit, *paths))

@@ -14,7 +14,7 @@ from ringipam.core.wire.codec import HEADER_BYTES, decode
 from ringipam.core.wire.links import Hello
 from ringipam.errors import RingIpamError
 
-pytestmark = pytest.mark.parametrize("commit", [commit for commit in RELEASES if commit != LATEST])
+of_old_releases = pytest.mark.parametrize("commit", [commit for commit in RELEASES if commit != LATEST])
 ADVICE = "upgrade ringipam on old"
 
 
@@ -28,6 +28,7 @@ def dial(solo: Solo, hello: Hello, link: int) -> None:
     assert any(isinstance(effect, Close) for effect in solo.step(Received(link, hello)))
 
 
+@of_old_releases
 def test_an_empty_host_forms_no_ring_while_an_old_host_dials_it(commit: str) -> None:
     solo = Solo(init="alone", older_ring_ms=5_000)
     request = solo.ask(Allocate("c1", None, 30_000))
@@ -41,6 +42,7 @@ def test_an_empty_host_forms_no_ring_while_an_old_host_dials_it(commit: str) -> 
     assert ADVICE in solo.answer(ShowStatus())["reason"]
 
 
+@of_old_releases
 def test_a_member_goes_on_and_says_which_host_to_upgrade(commit: str) -> None:
     solo = Solo()
     solo.allocate("c1")
@@ -51,3 +53,13 @@ def test_a_member_goes_on_and_says_which_host_to_upgrade(commit: str) -> None:
     assert status["state"] == "ready"
     assert [warning for warning in status["warnings"] if warning.endswith(ADVICE)]
     assert not solo.peer.links.linked()
+
+
+def test_the_latest_release_is_accepted() -> None:
+    solo = Solo(init="alone", older_ring_ms=5_000)
+    hello = greeting_of(LATEST)
+    solo.step(LinkUp(1, "", "198.51.100.9"))
+
+    solo.step(Received(1, hello))
+
+    assert solo.peer.links.linked() == [hello.peer]

@@ -25,6 +25,7 @@ REMOVED = {
     *(f"GET /v1/{view}?family=" for view in VIEWS),
     *(f"GET /v1/{view} answers 200 with application/json.universe" for view in ("status", "ring")),
     *(f"{request} answers 200 with application/json.ipv6" for request in WITH_IPV6),
+    "GET /v1/map answers 200 with application/json.uncounted",
     "ringipam.DualStack",
     "ringipam.open_dual_stack",
     *(f"ringipam.Config({name}=)" for name in ("iprange6", "subnet6")),

@@ -22,7 +22,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-from release import FIRST, Release
+from release import Release
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
 
@@ -188,7 +188,7 @@ def seen_by(host: Host, *options: str) -> View:
     }
 
 
-# ── a8de303 ──────────────────────────────────────────────────────────────────────────────────────
+# ── leases ───────────────────────────────────────────────────────────────────────────────────────
 
 
 def docker_block(host: Host, *, v6: bool) -> None:
@@ -203,64 +203,6 @@ def _first_of(host: Host, owner: str, mark: str, *options: str) -> str:
     """The first address of the largest range of a host. `mark` is "." for IPv4 and ":" for IPv6."""
     owned = [token for token in host.json("ring", *options)["tokens"] if token["owner"].startswith(f"{owner}.")]
     return str(max((token for token in owned if mark in token["first"]), key=lambda token: token["size"])["first"])
-
-
-def _lease_both(host: Host, other: str) -> None:
-    """Lease addresses of all kinds in both families, also some that were owned by `other`."""
-    name = host.name
-    for mark, subnet, options in ((".", "10.32.0.0/20", ()), (":", "fd00:32::/64", ("--ipv6",))):
-        length = subnet.partition("/")[2]
-        for number in range(3):
-            host.cli("allocate", f"{name}-c{number}", "--subnet", subnet)
-        labels = {"app": f"web-{name}", "note": "ä b"}
-        ask(host.socket, "/v1/leases", {"id": f"{name}-labelled", "subnet": subnet, "labels": labels})
-        far = _first_of(host, other, mark, *options).rpartition(mark)[0]
-        host.cli("claim", f"{name}-claimed", f"{far}{mark}77/{length}")
-        host.cli("allocate", f"{name}-part", "--subnet", f"{far}{'.128/28' if mark == '.' else ':8000/124'}")
-        docker_block(host, v6=mark == ":")
-
-
-def _both(release: Release, directory: Path) -> View:
-    """Three hosts with two rings each, one for each family."""
-    names = ("h1", "h2", "h3")
-    excluded = ("10.32.0.3", "10.32.0.6", "fd00:32::3", "fd00:32::6")
-    options = ("--iprange", "10.32.0.0/20", "--iprange6", "fd00:32::/64", "--exclude", *excluded)
-    hosts = [
-        Host(release.program, directory, name, *endpoints(number), options=options) for number, name in enumerate(names)
-    ]
-    with running(hosts):
-        hosts[0].cli("prime")
-        for host, other in zip(hosts, ("h2", "h3", "h1"), strict=True):
-            _lease_both(host, other)
-        hosts[0].cli("claim", "excluded", "10.32.0.3/20")
-        hosts[0].cli("claim", "excluded", "fd00:32::3/64")
-        settle(hosts, "", "--ipv6")
-        for host in hosts:
-            for address in host.cli("lookup", f"{host.name}-c1").split():
-                host.release(f"{host.name}-c1", address.partition("/")[0])
-        return {host.name: {**_held(host), "rings": [seen_by(host), seen_by(host, "--ipv6")]} for host in hosts}
-
-
-def _single(release: Release, directory: Path, name: str, iprange: str) -> View:
-    """A host with one family."""
-    host = Host(release.program, directory, name, "127.32.0.4:6783", options=("--iprange", iprange))
-    with running([host]):
-        for number in range(4):
-            host.cli("allocate", f"c{number}")
-        address, length = host.cli("lookup", "c3").split("/")
-        host.cli("claim", "claimed", f"{address[:-1]}9/{length}")
-        docker_block(host, v6=":" in iprange)
-        settle([host], "")
-        host.release("c3", address)
-        return {name: {**_held(host), "rings": [seen_by(host)]}}
-
-
-def write_a8de303(release: Release, directory: Path) -> View:
-    return {
-        **_both(release, directory),
-        **_single(release, directory, "ipv4", "10.48.0.0/20"),
-        **_single(release, directory, "ipv6", "fd00:48::/64"),
-    }
 
 
 def _held(host: Host) -> View:
@@ -561,6 +503,21 @@ def write_latest(release: Release, directory: Path) -> View:
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────
 
 
+def record_greeting(release: Release, directory: Path) -> None:
+    """Store the first frame that the host `old` sends once it has a ring. Later releases must refuse that host."""
+    endpoint, dialled, _ = endpoints(0)
+    options = ("--iprange", "10.0.0.0/24", "--init", "alone", "--routes", "off")
+    host = Host(release.program, directory, "old", endpoint, dialled, options=options)
+    with running([host]):
+        host.cli("allocate", "c1")
+        with socket.create_server((dialled.partition(":")[0], 6783)) as listener:
+            listener.settimeout(WAIT_S)
+            with listener.accept()[0] as connection:
+                header = connection.recv(4, socket.MSG_WAITALL)
+                payload = connection.recv(int.from_bytes(header), socket.MSG_WAITALL)
+    (release.folder / "greeting.bin").write_bytes(header + payload)
+
+
 def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     entry.uid = entry.gid = entry.mtime = 0
     entry.uname = entry.gname = ""
@@ -572,8 +529,8 @@ def write(commit: str) -> None:
     with tempfile.TemporaryDirectory(prefix="ri") as temporary:
         directory = Path(temporary)
         release = Release(commit, directory)
-        writer = write_a8de303 if commit == FIRST else write_latest
-        hosts = writer(release, directory)
+        hosts = write_latest(release, directory)
+        record_greeting(release, directory)
         with tarfile.open(release.folder / "data.tar.xz", "w:xz") as archive:
             for name in hosts:
                 archive.add(directory / name, name, filter=_anonymous)

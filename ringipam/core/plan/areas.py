@@ -74,7 +74,7 @@ def fitted(usage: AreaUsage, issuable: int, reserved: int) -> AreaUsage:
 
     Free addresses are cut first, as a host grants them first.
     """
-    surely_reserved = max(usage.leased_reserved, usage.leased - issuable)
+    surely_reserved = max(usage.leased_reserved, usage.leased - issuable)  # it may have owned more then
     in_reserved = min(surely_reserved, usage.leased, reserved)
     leased, resting, free = cut_down(issuable, usage.leased - in_reserved, usage.resting, usage.free)
     return AreaUsage(usage.cidr, leased + in_reserved, resting, free, in_reserved)

@@ -126,7 +126,6 @@ class Atlas(Survey[Tally]):
             *origins,
             containers=sum(use.containers for use in uses),
             in_blocks=min(view.size, sum(use.in_blocks for use in uses)),
-            uncounted=[self.members.title(tally.source.peer) for tally in tallies if tally.use is None and tally.cells],
         )
 
     def _owned(self, grid: Grid) -> dict[str, Counter[int]]:

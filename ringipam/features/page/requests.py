@@ -94,7 +94,6 @@ class MapReport(Report):
     missing: Missing
     containers: Annotated[int, about("The containers with a lease in the block, on the hosts that have counted.")]
     in_blocks: Annotated[int, about("How many of the leased addresses are those of blocks, on the same hosts.")]
-    uncounted: Annotated[list[str], about("The hosts that have not counted. Their leases are only in `cells`.")]
 
 
 @served("GET /v1/map", "address_map", "read")

@@ -106,14 +106,14 @@ def first_pools(names: Iterable[str], plan: Plan) -> dict[str, str]:
 
 
 def _without_further_pools(entry: Namespaces, plan: Plan) -> Namespaces:
-    """A host of release 0.4 gives a pod an address of each pool that it sees."""
+    """The short form that is stored has only the first pool of each family."""
     return replace(entry, pools=tuple(dict.fromkeys(first_pools(entry.pools, plan).values())))
 
 
 def _with_further_pools(short: Namespaces, whole: Namespaces, contents: Mapping[str, str]) -> Namespaces:
-    """Further pools count while they exist and their first pool is named. An `apply` of release 0.4 can end both.
+    """Further pools count while they exist and their first pool is named. Stored plans can lack both.
 
-    The order of the families is part of a kept address, so it is always the order that hosts of 0.4 see.
+    The order of the families is part of a kept address, so it is always the order of the short form.
     """
     documents = (POOL_PREFIX + name for name in whole.pools)
     plan = read_documents({name: contents[name] for name in documents if name in contents})

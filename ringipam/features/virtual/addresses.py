@@ -57,7 +57,7 @@ class VirtualAddresses(LastingHooks):
         }
 
     def search_anew(self, group: Group) -> None:
-        """The host of a group has changed. The former one may have answered: release 0.2 notes no first start."""
+        """The host of a group has changed. The answer to an earlier search may have come from the former host."""
         for address, *_ in group.placed:
             if address in self.unleased.taken and self.ranges.of(address) is None:
                 self.unleased.want([address], urgent=True)

@@ -45,7 +45,7 @@ class FencedIssuesNothing(Checker):
             case Received(link, Envelope(body=Recall()) as envelope) if isinstance(peer, Peer):
                 heard.add(envelope.origin or peer.links.peer_of(link) or "")
             case Received(_, Envelope(body=Recall())):
-                self._held[host.name] = ""  # of a release, one word is asked: 0.2 waits for no more
+                self._held[host.name] = ""  # the members of another release's core cannot be read
             case _:
                 pass
         if isinstance(peer, Peer):

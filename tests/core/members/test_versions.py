@@ -10,12 +10,13 @@ import pytest
 from support.solo import Solo
 from support.verbs import submit
 
-from ringipam.api.cluster import Prime
+from ringipam.api.cluster import Apply, Prime
 from ringipam.api.views import ShowPeers, ShowStatus
 from ringipam.core.events import Close, Effect, LinkUp, Log, NotUnderstood, Received, Send
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Hello, Refused
 from ringipam.errors import PeerError
+from ringipam.model.plan import Plan, Pool
 from sim.world.cluster import World
 from sim.world.releases import ARCHIVE, released
 
@@ -160,3 +161,15 @@ def test_peers_names_the_release_before() -> None:
 
 def test_peers_names_the_release_of_a_host_without_a_link() -> None:
     assert releases_seen_by_h1(unlinked="h3") == {"h2": ("0.7.3", True), "h3": ("0.7.3", False)}
+
+
+def test_a_stored_note_about_a_host_of_release_0_3_is_harmless() -> None:
+    solo = ring_of_one()
+    solo.peer.shared.change({f"older/{PEER}": "1"})
+    solo.answer(Apply(Plan({"pods": Pool("10.0.0.128/25")})))
+
+    solo.restart()
+
+    assert solo.peer.shared.contents[f"older/{PEER}"] == "1"
+    assert list(solo.peer.shared.plan.pool) == ["pods"]
+    assert solo.answer(ShowStatus())["warnings"] == []

@@ -9,7 +9,7 @@ options:
     type: path
     default: /run/ringipam/ringipam.sock
 requirements:
-  - ringipam 0.5 or later on the host
+  - ringipam 0.6 or later on the host
 attributes:
   check_mode:
     description: Says what would change, and changes nothing.

@@ -44,12 +44,11 @@ export function waiting(subject, failure) {
 const networkFact = (network) => ["Network", network && jump("networks", quoted(network.name))];
 
 /** A block is leased as a whole, so the leased addresses say little about the number of containers. */
-function uses({ containers, in_blocks: inBlocks, uncounted }) {
+function uses({ containers, in_blocks: inBlocks }) {
   return h(
     "p",
     null,
     h("b", null, count(containers, "container")),
-    uncounted.length > 0 && `, without those of ${listed(uncounted)}`,
     ".",
     inBlocks > 0 && ` ${count(inBlocks, "address is", "addresses are")} in blocks.`,
   );

@@ -47,9 +47,9 @@ def ask_daemon(socket: Path) -> Ring:
         status = daemon.status()
         return Ring(
             answers=True,
-            has_routes=status.get("routes") != "off",
-            ranges=[parse_cidr(shown["range"]) for shown in status.get("ranges", ())],
-            default_subnets=[parse_cidr(subnet) for subnet in status.get("subnet", "").split()],
+            has_routes=status["routes"] != "off",
+            ranges=[parse_cidr(shown["range"]) for shown in status["ranges"]],
+            default_subnets=[parse_cidr(subnet) for subnet in status["subnet"].split()],
             others=[peer["address"] for peer in daemon.peers()["peers"] if peer["address"]],
             tunnel_mtu=tunnel_mtu(daemon),
         )

@@ -74,7 +74,7 @@ def test_containers_are_counted_apart_from_blocks_gateways_and_users():
 
     found, share = shown(world), hosts(world)["h2"]["ranges"][0]
 
-    assert (found["containers"], found["in_blocks"], found["uncounted"]) == (before + 1, 256, [])
+    assert (found["containers"], found["in_blocks"]) == (before + 1, 256)
     assert (share["containers"], share["in_blocks"]) == (7 + 1, 256)
     assert shown(world, f"{block.address}/28")["in_blocks"] == 16
 
