@@ -160,13 +160,13 @@ def running(hosts: Sequence[Host]) -> Iterator[None]:
             host.kill()
 
 
-def settle(hosts: Sequence[Host], *views: str) -> None:
-    """Wait until all hosts have had the same ring for a while. `views` are the options of `ring`, one for each ring."""
+def settle(hosts: Sequence[Host]) -> None:
+    """Wait until all hosts have had the same ring for a while."""
     last, since = "", time.monotonic()
 
     def settled() -> bool:
         nonlocal last, since
-        rings = {json.dumps([host.json("ring", *view.split()) for view in views]) for host in hosts}
+        rings = {json.dumps(host.json("ring")) for host in hosts}
         now = rings.pop()
         if rings or now != last:
             last, since = now, time.monotonic()
@@ -175,34 +175,32 @@ def settle(hosts: Sequence[Host], *views: str) -> None:
     until("the rings are equal", settled, WAIT_S)
 
 
-def seen_by(host: Host, *options: str) -> View:
+def seen_by(host: Host) -> View:
     """What a host shows of a ring."""
     status = host.json("status")
-    if options:
-        status = status["ipv6"]
     return {
         "status": {key: status[key] for key in FIELDS["status"] if key in status},
-        "peers": [{key: peer[key] for key in FIELDS["peers"]} for peer in host.json("peers", *options)["peers"]],
-        "ring": host.json("ring", *options)["tokens"],
-        "conflicts": host.json("conflicts", *options)["conflicts"],
+        "peers": [{key: peer[key] for key in FIELDS["peers"]} for peer in host.json("peers")["peers"]],
+        "ring": host.json("ring")["tokens"],
+        "conflicts": host.json("conflicts")["conflicts"],
     }
 
 
 # ── leases ───────────────────────────────────────────────────────────────────────────────────────
 
 
-def docker_block(host: Host, *, v6: bool) -> None:
-    """Let Docker create a network without a subnet. Only so does release 0.1 lease a block."""
-    wanted = {"AddressSpace": "local", "Pool": "", "SubPool": "", "Options": None, "V6": v6}
+def docker_block(host: Host) -> None:
+    """Let Docker create a network without a subnet."""
+    wanted = {"AddressSpace": "local", "Pool": "", "SubPool": "", "Options": None, "V6": False}
     pool = ask(host.docker, "/IpamDriver.RequestPool", wanted)["PoolID"]
     for options in ({"RequestAddressType": "com.docker.network.gateway"}, None):
         ask(host.docker, "/IpamDriver.RequestAddress", {"PoolID": pool, "Address": "", "Options": options})
 
 
-def _first_of(host: Host, owner: str, mark: str, *options: str) -> str:
-    """The first address of the largest range of a host. `mark` is "." for IPv4 and ":" for IPv6."""
-    owned = [token for token in host.json("ring", *options)["tokens"] if token["owner"].startswith(f"{owner}.")]
-    return str(max((token for token in owned if mark in token["first"]), key=lambda token: token["size"])["first"])
+def _first_of(host: Host, owner: str) -> str:
+    """The first address of the largest IPv4 range of a host."""
+    owned = [token for token in host.json("ring")["tokens"] if token["owner"].startswith(f"{owner}.")]
+    return str(max((token for token in owned if "." in token["first"]), key=lambda token: token["size"])["first"])
 
 
 def _held(host: Host) -> View:
@@ -275,7 +273,7 @@ def _lease_all_classes(host: Host, other: str) -> None:
     host.cli("allocate", f"{name}-block", "--pool", "pods", "--block", "28")
     labels = {"app": f"web-{name}", "note": "ä b"}
     ask(host.socket, "/v1/leases", {"id": f"{name}-labelled", "labels": labels})
-    far = _first_of(host, other, ".")
+    far = _first_of(host, other)
     host.cli("claim", f"{name}-claimed", f"{far.rpartition('.')[0]}.77/20")
     host.cli("claim", f"{name}-printer", f"10.32.9.2{name[1:]}/24")
     host.cli("allocate", "--user", f"{name}-user")
@@ -284,7 +282,7 @@ def _lease_all_classes(host: Host, other: str) -> None:
     host.cli("machine", "add", f"{name}-machine", "--mac", mac)
     host.cli("allocate", "--machine", f"{name}-machine")
     host.cli("allocate", "--machine", f"{name}-machine", "--mac", f"{mac[:-1]}2")
-    docker_block(host, v6=False)
+    docker_block(host)
 
 
 def _three_hosts(release: Release, directory: Path) -> View:
@@ -312,7 +310,7 @@ def _three_hosts(release: Release, directory: Path) -> View:
         hosts[2].cli("machine", "attach", "h2-machine", user)
         _share_and_close(hosts)
         _add_network_and_tunnels(hosts)
-        settle(hosts, "")
+        settle(hosts)
         for host in hosts:
             for address in host.cli("lookup", f"{host.name}-c1").split():
                 host.release(f"{host.name}-c1", address.partition("/")[0])
@@ -489,7 +487,7 @@ def _host_with_routes(release: Release, directory: Path) -> View:
         subprocess.run([sys.executable, "-P", "-c", CONNECT_GUEST, host.socket], env=release.environment, check=True)
         host.cli("tunnels", "on")
         until("the tunnel has its addresses", lambda: len(host.json("tunnels")["addresses"]) == 2, WAIT_S)
-        settle([host], "")
+        settle([host])
         shown = _shown(host)
     subprocess.run(["ip", "link", "delete", "ringipam-6783"], check=True)  # ends wireguard-go
     return {host.name: shown}
