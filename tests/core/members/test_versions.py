@@ -8,7 +8,8 @@ from dataclasses import replace
 
 import pytest
 from support.solo import Solo
-from support.verbs import submit
+from support.verbs import answer, restart, submit, warnings
+from support.worlds import with_old_host
 
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.views import ShowPeers, ShowStatus
@@ -173,3 +174,17 @@ def test_a_stored_note_about_a_host_of_release_0_3_is_harmless() -> None:
     assert solo.peer.shared.contents[f"older/{PEER}"] == "1"
     assert list(solo.peer.shared.plan.pool) == ["pods"]
     assert solo.answer(ShowStatus())["warnings"] == []
+
+
+def test_a_member_that_is_refused_for_its_release_is_not_shown_as_alive(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = with_old_host()
+    world.crash("h1")
+    monkeypatch.setattr(released(ARCHIVE), "version", "0.5.0")
+    world.crash("h3")
+    restart(world, "h2", run_ms=0)
+    world.restart("h3")
+
+    world.run_for(30_000)
+
+    assert {peer["name"]: peer["state"] for peer in answer(world, "h2", ShowPeers())["peers"]}["h3"] == "dead"
+    assert warnings(world, "h2", "upgrade ringipam on h3")
