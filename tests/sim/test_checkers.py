@@ -128,7 +128,7 @@ def _epoch_of_a_newcomer(possession: Possession, epoch: int) -> None:
 
 
 def _agreed_and_forgotten(disputes: Disputes, holder: str, dispute: Dispute) -> None:
-    disputes.effects.send(holder, Disputed(dispute.number))
+    disputes.effects.send(holder, Disputed(dispute.number, disputes._view(disputes.me, dispute.ranges)))
 
 
 end_of_pledge = Pledges.end

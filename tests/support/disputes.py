@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.durable import PutTokens
 from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.space import Dispute, Disputed
 from ringipam.model.lease import Lease
 from support.peers import B
 from support.solo import Solo, ip
@@ -17,3 +18,8 @@ def with_carried_leases(count: int) -> tuple[Solo, list[Lease]]:
     solo.restart()
     solo.link(B)
     return solo, leases
+
+
+def confirm(solo: Solo, owner: str, dispute: Dispute) -> None:
+    """Let an owner confirm a report. The owner has the same view of the ranges as `solo`."""
+    solo.receive(owner, Disputed(dispute.number, solo.peer.disputes._view(owner, dispute.ranges)))

@@ -6,10 +6,11 @@ from dataclasses import replace
 
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.claims import Claim, Segment
+from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import Members, Rumour
 from ringipam.core.wire.links import Position
 from ringipam.core.wire.members import Health, Introduce, Introduced, Member, Ping, Standing
-from ringipam.model.address import Range
+from ringipam.model.address import ALL_ADDRESSES, Range
 from support.peers import ALL, B
 from support.solo import ME, Solo, ip, request
 
@@ -46,7 +47,13 @@ def removed() -> Solo:
     solo.allocate("web")
     solo.receive(B, Members((Member(ME, "me:6783", 50, Health.DEAD, (), Standing.REMOVED),), ()))
     solo.receive(B, Rumour(1, (entry(ALL, B, B, 2, epoch=1),), ()))
-    solo.replies[B] = lambda body: Introduced(body.member.peer) if isinstance(body, Introduce) else None
+
+    def witness(body: Body) -> Introduced | None:
+        if not isinstance(body, Introduce):
+            return None
+        return Introduced(body.member.peer, solo.peer.register.fingerprint(*ALL_ADDRESSES, b""), body.attempt)
+
+    solo.replies[B] = witness
     return solo
 
 

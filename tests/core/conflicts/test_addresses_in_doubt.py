@@ -5,6 +5,7 @@ from __future__ import annotations
 from unittest.mock import ANY
 
 import pytest
+from support.disputes import confirm
 from support.lost_memory import HALF, entry, owner_of_all, removed, status, told_position
 from support.peers import B, C
 from support.rings import ring_of
@@ -31,7 +32,7 @@ def test_a_fenced_host_tells_owners_which_of_their_addresses_it_leases_and_then_
     leased = {lease.at for lease in solo.peer.leases.values()}
     assert {address for start, end in told[-1].ranges for address in range(start, end)} == leased
 
-    solo.receive(B, Disputed(told[-1].number))
+    confirm(solo, B, told[-1])
     solo.sent.clear()
     solo.wait(REPEAT_MS - TELL_INTERVAL_MS - 1_000)
 

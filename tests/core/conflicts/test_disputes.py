@@ -5,7 +5,7 @@ from __future__ import annotations
 from unittest.mock import ANY
 
 import pytest
-from support.disputes import with_carried_leases
+from support.disputes import confirm, with_carried_leases
 from support.holders import in_doubt, leased
 from support.peers import B, C
 from support.removal import HALF, X, entry, gossip, member
@@ -84,7 +84,7 @@ def test_an_owner_is_told_again_lest_a_conflict_was_resolved_too_early() -> None
     solo.wait(6_000)
     first = told(solo)[-1]
     assert first.ranges == (Range(lease.at, lease.at + 1),)
-    solo.receive(B, Disputed(first.number))
+    confirm(solo, B, first)
 
     solo.sent.clear()
     solo.wait(20_000)
@@ -170,7 +170,7 @@ def test_carried_leases_are_listed_as_in_doubt_and_may_be_taken_by_hand() -> Non
     assert isinstance(resolve(solo, str(first.address), take=True), NotReadyError), "its owner may be about to issue it"
     solo.wait(5_000)
     told = [body for body in solo.sent_to(B) if isinstance(body, Dispute)]
-    solo.receive(B, Disputed(told[-1].number))
+    confirm(solo, B, told[-1])
     solo.receive(B, Members((Member(B, "", 9, Health.ALIVE, ()),), ()))  # it has answered no probe so far
 
     assert resolve(solo, str(first.address), take=True) == {"resolved": [str(first.address)] * 2}
@@ -245,11 +245,11 @@ def test_each_owner_of_what_is_taken_at_once_must_know_of_the_doubt() -> None:
     solo.receive(B, Rumour(1, (segment(str(second.address), 1, 8, C, B),), ()))
     solo.wait(5_000)
     told = {peer: body for peer, body in solo.sent if isinstance(body, Dispute)}
-    solo.receive(B, Disputed(told[B].number))
+    confirm(solo, B, told[B])
 
     assert isinstance(resolve(solo, str(first.address), str(second.address), take=True), NotReadyError)
 
-    solo.receive(C, Disputed(told[C].number))
+    confirm(solo, C, told[C])
     assert not isinstance(resolve(solo, str(first.address), str(second.address), take=True), NotReadyError)
 
 
@@ -267,7 +267,7 @@ def test_taking_over_takes_what_is_in_doubt_and_leased_here() -> None:
     assert str(solo.allocate("web").address) == "10.0.0.1"
     solo.receive(B, Rumour(1, (segment("10.0.0.1", 1, 9, B, B), segment("10.0.0.9", 1, 9, B, B)), ()))
     solo.wait(1_000)
-    solo.receive(B, Disputed([body for body in solo.sent_to(B) if isinstance(body, Dispute)][-1].number))
+    confirm(solo, B, [body for body in solo.sent_to(B) if isinstance(body, Dispute)][-1])
     granted = solo.receive(B, request(1, solo, exact="10.0.0.5"))
     assert granted
 
