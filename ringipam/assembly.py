@@ -119,8 +119,14 @@ async def _open_features(host: Host) -> AsyncIterator[None]:
 
 
 def _open_cni(host: Host) -> AbstractAsyncContextManager[Sequence[Route]]:
-    search_on = host.surroundings.search_on
-    return open_cni(host.config, host.asker, search_on=search_on, resolver=host.dns, warn_by=host.warn_by)
+    return open_cni(
+        host.config,
+        host.asker,
+        search_on=host.surroundings.search_on,
+        resolver=host.dns,
+        warn_by=host.warn_by,
+        wait_after_reboot=host.node.wait_after_reboot,
+    )
 
 
 @asynccontextmanager

@@ -136,7 +136,7 @@ def _other_options() -> Iterator[Argument]:
     yield argument(
         "--on-restart",
         about="after a start, nothing is issued until every other host has confirmed the data here; trust waits at"
-        " most 2 s, verify as long as it takes (default: trust)",
+        " most 2 s, and 20 s after a reboot, verify as long as it takes (default: trust)",
         choices=("trust", "verify"),
     )
     copies = "other hosts that have a copy of the leases here; with 0, users and machines get no addresses (2)"

@@ -146,19 +146,13 @@ def test_a_range_is_added_for_all_hosts_and_listed(run: Run, book: FakeNode) -> 
     ]
 
 
-def test_range_add_says_before_it_asks_that_the_range_becomes_the_default(run: Run, book: FakeNode) -> None:
+def test_range_add_asks_first_and_has_no_note_about_a_lower_range(run: Run, book: FakeNode) -> None:
     unasked = run("range", "add", "10.10.10.0/24")
     assert (unasked.status, changes(book)) == (2, [])
-    note, _ = unasked.err.splitlines()
-    assert "10.10.10.0/24 will become the default subnet" in note
-    assert "apply a pool with the cidr 10.10.10.0/24" in note
-    assert "--subnet 10.32.0.0/12" in note
 
-    shown = json.loads(run("range", "add", "10.10.10.0/24", "--yes", "--json").out)
-    assert (shown["becomes_default"], shown["notes"]) == (True, [note.removeprefix("ringipam: note: ")])
-
-    higher = run("range", "add", "10.64.0.0/12", "--yes", "--json")
-    assert (json.loads(higher.out)["becomes_default"], higher.err) == (False, "")
+    added = run("range", "add", "10.10.10.0/24", "--yes", "--json")
+    shown = json.loads(added.out)
+    assert (shown["becomes_default"], shown["notes"], added.err) == (False, [], "")
 
 
 def test_a_dry_run_needs_no_yes_and_changes_nothing(run: Run, book: FakeNode) -> None:

@@ -11,6 +11,7 @@ from support.cni_networks import BOTH, DUAL
 
 from ringipam.api.cluster import Apply, ShowPlan
 from ringipam.api.defaults import ShowPreferred
+from ringipam.api.host import NoteRouter
 from ringipam.api.leases import AllocateAll, Leases
 from ringipam.api.request import Answer, Verb
 from ringipam.model.plan import Plan, Pool
@@ -75,7 +76,7 @@ async def test_all_addresses_of_an_add_are_asked_for_at_once(tmp_path: Path) -> 
         cni.attachments.asker = Listening()
         assert (await cni("ADD", conf(ipam=DUAL), args="IP=fd00::b")).done
 
-    [verb] = [verb for verb in asked if not isinstance(verb, Leases | ShowPreferred | ShowPlan)]
+    [verb] = [verb for verb in asked if not isinstance(verb, Leases | ShowPreferred | ShowPlan | NoteRouter)]
     assert isinstance(verb, AllocateAll)
     assert len(verb.requests) == 2
 

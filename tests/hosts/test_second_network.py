@@ -1,12 +1,13 @@
-"""A pool moves the default subnet of a running host: its bridge, Weave's ids and the commands follow the rule."""
+"""A second network beside that of the containers: the default subnet, its routes and its router."""
 
 from __future__ import annotations
 
 import json
+from ipaddress import ip_address, ip_network
 from pathlib import Path
-from typing import Any
 
 import pytest
+from daemons import until
 from lab import RINGIPAM, Host, Lab, run
 
 pytestmark = pytest.mark.root
@@ -17,10 +18,6 @@ LOW, HIGH = "10.1.226.0/24", "10.1.227.0/24"
 def cover(host: Host, cidr: str) -> None:
     status, text = host.http("PUT", "/v1/plan", json.dumps({"plan": {"pool": {"covering": {"cidr": cidr}}}}))
     assert status == 200, text
-
-
-def add_range(host: Host, cidr: str) -> Any:
-    return json.loads(run(*RINGIPAM, "range", "add", cidr, "--yes", "--json", "--socket", str(host.socket)))
 
 
 def add(host: Host, container: str, **main: object) -> str:
@@ -61,15 +58,38 @@ def test_an_id_of_weaves_api_keeps_its_address_and_status_names_the_option(tmp_p
         assert told == ["warning"], "the line of the subnet stays for ever, so it gives no advice"
 
 
-def test_range_add_proposes_a_pool_only_where_that_keeps_the_default(tmp_path: Path) -> None:
-    with Lab(tmp_path, 1, HIGH) as lab:
-        (host,) = lab.hosts
-        host.launch()
-        host.cli("prime")
-        cover(host, HIGH)
+@pytest.mark.feature("routes", "importing")
+def test_an_office_that_is_added_and_imported_gets_neither_containers_nor_routes(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2, HIGH) as lab:
+        first, second = lab.hosts
+        lab.launch_all("--init", "consensus=2")
+        first.cli("prime")
 
-        [lower] = add_range(host, LOW)["notes"]
-        assert "pool" not in lower
-        assert f"--subnet {HIGH}" in lower
-        cover(host, LOW)
-        assert not add_range(host, "10.1.228.0/24")["becomes_default"]
+        def routes() -> str:
+            return "".join(run(*host.inside, "ip", "route", "show", "proto", "201") for host in lab.hosts)
+
+        run(*RINGIPAM, "range", "add", LOW, "--yes", "--socket", str(first.socket))
+        assert first.allocate("c1").startswith("10.1.227.")
+        until("the hosts have routes", lambda: routes().count(" via ") == 2)
+        assert "10.1.226." not in routes()
+
+        (tmp_path / "office.csv").write_text("Name,IP address\nprinter,10.1.226.20/25\n")
+        first.cli("import", str(tmp_path / "office.csv"), "--yes")
+        assert "10.1.226." not in routes()
+
+        second.cli("allocate", "c2", "--subnet", "10.1.226.128/25")
+        until("the rest of the range has routes", lambda: "10.1.226." in routes())
+        prefixes = [ip_network(word) for word in routes().split() if word.startswith("10.1.")]
+        assert not any(ip_address("10.1.226.20") in prefix for prefix in prefixes)
+
+
+def test_the_router_that_a_network_names_is_issued_by_no_host(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2, LOW) as lab:
+        first, second = lab.hosts
+        lab.launch_all("--init", "consensus=2")
+        vlan = {"type": "ringipam", "subnet": "10.1.226.0/29", "gateway": "10.1.226.1"}
+        add(second, "web", isGateway=False, ipam=vlan)
+
+        until("the owner has heard of it", lambda: "talks to" in first.cli("why", "10.1.226.1"))
+        for host in lab.hosts:
+            assert host.cli("allocate", "vm", "--subnet", "10.1.226.0/29") != "10.1.226.1/29"

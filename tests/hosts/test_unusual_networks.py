@@ -128,6 +128,7 @@ def test_ssh_sessions_from_inside_the_ranges_go_on_among_many_other_connections(
         until("there are routes", lambda: "unreachable" in ours(first) and third.address in ours(first))
         check("prime")
         run(*RINGIPAM, "range", "add", "10.64.0.0/16", "--yes", "--socket", str(first.socket))
+        first.cli("allocate", "c0", "--subnet", "10.64.0.0/24")
         until("there are routes to the new range", lambda: "10.64." in ours(second))
         check("range add")
         third.cli("leave", "--yes")

@@ -53,7 +53,11 @@ class Admission(Part):
 
         The data on disk may lack a range that contains the address, or the end of the address's lease.
         """
-        if not self.settings.verify or self.members.me.standing is Standing.LEFT:
+        if self.members.me.standing is Standing.LEFT:
+            return
+        if self.history.machine.has_moved and self.history.verifies:  # a clone would repeat its original's leases (S13)
+            raise UnverifiedError(f"nothing was issued: {self.history.on_hold}")
+        if not self.settings.verify:
             return
         if self.history.fenced:
             raise self.fenced()

@@ -52,8 +52,7 @@ class Delays(Part):
                 text = f"CNI has just asked for {to_address(claimed.start)} as a gateway"
                 return RequestTimeoutError(f"{text}: choose another address, or try again later (waited {seconds})")
             if item.waits_for is Wait.DEVICE_SEARCH:
-                text = "this host still checks that no other device uses its free addresses"
-                return RequestTimeoutError(f"no address within {seconds}: {text}. Try again, or wait longer")
+                return self._device_search_timeout(timeout_ms, seconds)
             if item.waiter is not None:
                 return self._search_timeout(item, item.waiter, seconds)
             if class_of(item.verb, self._lasting) in LASTING and (obstacle := self._lasting.obstacle()):
@@ -61,6 +60,15 @@ class Delays(Part):
             if claimed is not None and self.table.must_rest(*claimed):
                 return _still_rests(item.verb, claimed.start, seconds)
         return RequestTimeoutError(f"not answered within {seconds}")
+
+    def _device_search_timeout(self, timeout_ms: int, seconds: str) -> RingIpamError:
+        """A host on hold has no free addresses to search for. So a hold that has just ended is the real reason."""
+        if self.effects.now < self.history.confirmed_ms + timeout_ms // 2:
+            return NotReadyError(
+                f"nothing was issued within {seconds}: this host has only just become ready. Try again"
+            )
+        text = "this host still checks that no other device uses its free addresses"
+        return RequestTimeoutError(f"no address within {seconds}: {text}. Try again, or wait longer")
 
     def _search_timeout(self, item: Item, waiter: Waiter, seconds: str) -> RequestTimeoutError:
         if isinstance(item.verb, AllocateBlock):

@@ -54,7 +54,6 @@ COLLISION = (
     " switch the network to ringipam, and restart the listed containers of this host: they get new addresses. Until"
     " then, do not connect the networks of the two hosts"
 )
-NEW_RANGE = "hosts issue addresses of a new range at once: let no container start between `range add` and the import"
 STILL_ISSUING = {"docker": "Docker"} | dict.fromkeys(("dhcpd", "kea", "dnsmasq"), "the DHCP server")
 """By format: who goes on issuing addresses after the import."""
 
@@ -131,8 +130,6 @@ class _Decision:
             else:
                 text = f"{address_text(entry.address)} lies outside the cluster's ranges"
                 changes.problems.append(Remark(entry.place, f"{text}{self._range_for(entry, declared)}"))
-        if len(inside) < len(self._found.entries):
-            changes.notes.append(Remark("", NEW_RANGE))
         self._complete(inside)
         if self._found.wants_pools and self._choices.pools:
             self._add_pools(inside)

@@ -102,7 +102,7 @@ class RangeStates(Part):
     def _check_not_last(self, whole: Cidr) -> None:
         """Requests that name no subnet need another range of the family that serves them."""
         in_use = [cidr for cidr in self.ranges.all if cidr not in self.pools.closed]
-        if whole.family != min(cidr.family for cidr in in_use):
+        if whole.family != min(cidr.family for cidr in in_use) or whole.family != self.ranges.preferred[0].family:
             return
         others = [cidr for cidr in in_use if cidr != whole and cidr.family == whole.family]
         if not any(self.pools.available(cidr.range, cidr.issuable) for cidr in others):

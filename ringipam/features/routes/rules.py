@@ -20,23 +20,27 @@ from ringipam.core.wire.members import Member, Standing
 from ringipam.features.routes.prefixes import Stretch
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner, TunnelHost, WantedTunnels
 from ringipam.features.routes.switch import ATTEMPT, SWITCH, TunnelSwitch, state_of, tunnel_of
+from ringipam.features.routes.unused import ROUTED, UnusedRanges
 from ringipam.features.routes.view import View, parts_within
 from ringipam.model.address import Cidr, Range, prefixes_of
 from ringipam.model.lease import CONTAINER, GROUP, is_gateway_id
 from ringipam.model.networks import DOCUMENTS
+from ringipam.model.preference import ADDED
 
-FOLLOWED = SWITCH, ATTEMPT, *DOCUMENTS
+FOLLOWED = SWITCH, ATTEMPT, ADDED, ROUTED, *DOCUMENTS
 """The documents on which the answer depends, beside the pools and groups."""
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [NextHops(peer.state, peer.disputes), TunnelSwitch(peer)]
+    unused = UnusedRanges(peer.state)
+    return [NextHops(peer.state, peer.disputes, unused), TunnelSwitch(peer), unused]
 
 
 def route_inputs(peer: Peer) -> object:
     """Return something that changes when the answer to `FindRoutes` may. The node calls this after most steps."""
     state, shared = peer.state, peer.shared
     leases_matter = state.settings.excluded or shared.pools.all or shared.group_at or shared.pools.retired
+    has_unused_range = any(f"{ROUTED}{whole}" not in shared.contents for whole in state.ranges.later)
     return (
         state.possession.ring_changes,
         state.members.route_changes,
@@ -47,14 +51,15 @@ def route_inputs(peer: Peer) -> object:
         shared.compared,
         state.unleased.own,
         peer.disputes.strays,
-        bool(leases_matter) and (len(state.leases), state.leases.last, state.register.puts),
+        bool(leases_matter or has_unused_range) and (len(state.leases), state.leases.last, state.register.puts),
     )
 
 
 class NextHops(Part):
-    def __init__(self, state: State, disputes: Disputes) -> None:
+    def __init__(self, state: State, disputes: Disputes, unused: UnusedRanges) -> None:
         super().__init__(state)
         self._disputes = disputes
+        self._unused = unused
         self._networks = CurrentNetworks()
         self._view = View(state.possession, state.me)
         self._frame = FoundRoutes()
@@ -79,6 +84,7 @@ class NextHops(Part):
 
     def _find(self, request: int, verb: FindRoutes) -> None:
         self._shared_networks = verb.near
+        self._unused.note_leases()
         if verb.next_hops is not None:
             self._publish(verb.next_hops)
             self.unleased.talked_to = verb.foreign
@@ -94,9 +100,10 @@ class NextHops(Part):
             self._tunnels(members),
             self._networks(self.shared),
             self.pools.retired,
+            self._unused.all(),
             self._of_groups(),
             self._groups_elsewhere(),
-            bool(self.shared.group_at),
+            self.shared.group_at,
             verb.near,
             verb.foreign,
             own_addresses := {at for at, need in self.unleased.needed.items() if need.use == OWN},
@@ -165,7 +172,7 @@ class NextHops(Part):
         return self._claimed
 
     def _of_devices(self) -> list[Range]:
-        """The pools of devices that would get routes."""
+        """The pools of devices, in which only containers get routes."""
         pools = self.pools.all.values()
         return self._routed(pool.subnet.range for pool in pools if not (pool.managed or pool.announce))
 
@@ -280,7 +287,8 @@ class NextHops(Part):
     def _exceptions(self, whole: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
         """Return the addresses of a range that are not behind their owner: strays, groups, and those without a route.
 
-        Excluded and retired addresses belong to something else, such as a network behind a router.
+        Excluded and retired addresses, pools of devices and unused ranges belong to something else, such as a network
+        behind a router.
         """
         strays: list[Stretch] = []
         for member in members.values():
@@ -294,6 +302,8 @@ class NextHops(Part):
         local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
         local += [network.range for network in self._shared_networks if whole.range.covers(network.range)]
         local += [*self._of_groups(), *self._on_link(self._of_devices()), *self.pools.retired]
+        local += difference(self._of_devices(), [(at, at + 1) for at in self.shared.group_at])
+        local += [unused.range for unused in self._unused.all()]
         foreign = to_ranges(sorted(address for address in self._foreign if address in whole.range))
         around = (*self.ranges.excluded.within(*whole.range), *parts_within(whole, local), *foreign)
         reached = merged(sorted(around))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from http import HTTPStatus
 
@@ -30,13 +30,20 @@ MACHINE = Kernel()
 _log = get_logger(__name__)
 
 
-def route(plugin: Plugin) -> Route:
-    """Return the route for the CNI program, which prints the answer."""
+def route(plugin: Plugin, wait_after_reboot: Callable[[], Awaitable[None]] | None = None) -> Route:
+    """Return the route for the CNI program, which prints the answer.
+
+    An ADD first waits until a host that has rebooted can issue addresses. That takes longer than the ADD's own timeout,
+    and not every runtime starts after the service is ready, or tries again.
+    """
 
     async def respond(asker: Asker, arguments: Arguments) -> Response:
         if came_over_tcp():  # a network configuration may name files, which the daemon then opens
             raise CniError(BAD_ENVIRONMENT, "the CNI plugin is served on the daemon's unix socket only")
-        return Response(HTTPStatus.OK, await plugin.answer(parse_call(arguments.body)))
+        call = parse_call(arguments.body)
+        if call.command == "ADD" and wait_after_reboot is not None:
+            await wait_after_reboot()
+        return Response(HTTPStatus.OK, await plugin.answer(call))
 
     about = (
         "A call of the CNI plugin: the CNI_* variables, each followed by a zero byte, then a zero byte and the input."
@@ -59,6 +66,7 @@ async def open_cni(
     search_on: SearchOn = search_nowhere,
     resolver: Resolver | None = None,
     warn_by: Callable[[Callable[[], list[str]]], None] | None = None,
+    wait_after_reboot: Callable[[], Awaitable[None]] | None = None,
 ) -> AsyncIterator[tuple[Route, ...]]:
     """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone.
 
@@ -79,5 +87,5 @@ async def open_cni(
             flushed = FlushedContainers(attachments, config.data_dir)
             warn_by(flushed.warnings)
             nursery.start_soon(flushed.run)
-        yield (route(plugin),)
+        yield (route(plugin, wait_after_reboot),)
         nursery.cancel_scope.cancel()

@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from ringipam.core.events import Asked, Reply
+from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.features.routes.requests import FindRoutes
+from ringipam.model.lease import CONTAINER
 from ringipam.model.plan import read_documents
 from sim.checkers.base import Checker
 
@@ -27,6 +29,18 @@ class RoutesLeadToTheContainers(Checker):
                     leads_to = max(matching, default=(0, host.name))[1]
                     if leads_to != other.name and self._owned_by(other, lease.at):
                         self.fail(f"{host.name} sends packets for {lease.address} on {other.name} to {leads_to}")
+        for host in members:
+            self._check_containers_among_devices(host)
+
+    def _check_containers_among_devices(self, host: Host) -> None:
+        """A pool of devices has no routes. The daemon of a host tells the others of its containers there."""
+        if not isinstance(host.peer, Peer):
+            return
+        containers = (lease for lease in host.peer.leases.values() if lease.class_ == CONTAINER)
+        for lease in [lease for lease in containers if _is_among_devices(host, lease.at)]:
+            host.peer.step(Asked(0, FindRoutes(())), host.clock.now(self.world.loop.now))
+            if not any(lease.at in stray for stray in host.peer.state.members.me.strays):
+                self.fail(f"{host.name} asks for no route to its container at {lease.address}")
 
     @staticmethod
     def _owned_by(host: Host, address: int) -> bool:
@@ -37,7 +51,15 @@ class RoutesLeadToTheContainers(Checker):
         pools = read_documents(host.peer.shared.contents).pool.values()
         if any(pool.announce and address in pool.subnet.range for pool in pools):
             return False  # it is reached in the network of the hosts, without a route
+        if _is_among_devices(host, address):
+            return False  # its containers are checked apart
         return host.peer.ring is not None and name_of(host.peer.ring.at(address).owner) == host.name
+
+
+def _is_among_devices(host: Host, address: int) -> bool:
+    assert host.peer is not None
+    pools = read_documents(host.peer.shared.contents).pool.values()
+    return any(not pool.managed and address in pool.subnet.range for pool in pools)
 
 
 def _routes(host: Host) -> list[tuple[tuple[int, int, int], str]]:

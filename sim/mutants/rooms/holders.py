@@ -170,6 +170,12 @@ MUTANTS = (
 
 TESTED = (
     caught_by_tests(
+        "S13",
+        "clone-repeats-by-routes",
+        "A clone repeats the addresses of its original that need no possession.",
+        Edit(Admission.check_verified, "if self.history.machine.has_moved and", "if False and"),
+    ),
+    caught_by_tests(
         "S23",
         "the-fenced-issue",
         "A fenced member issues addresses.",

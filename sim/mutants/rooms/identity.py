@@ -5,6 +5,7 @@ from __future__ import annotations
 from ringipam.core.identity.commits import CommitHistory
 from ringipam.core.identity.former import FormerPeers
 from ringipam.core.identity.history import History
+from ringipam.core.identity.machine import Machine
 from ringipam.core.identity.rejoin import Rejoins
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 
@@ -27,6 +28,24 @@ MUTANTS = (
 )
 
 TESTED = (
+    caught_by_tests(
+        "S12",
+        "no-wait-after-a-reboot",
+        "A restored snapshot whose network is late issues addresses after 2 s.",
+        Edit(History.note_machine, "if self.machine.has_rebooted:", "if False:"),
+    ),
+    caught_by_tests(
+        "S12",
+        "restart-ends-the-wait-after-a-reboot",
+        "The new boot is stored before the data is confirmed.",
+        Edit(Machine.start, "self._confirmed if self.has_rebooted else self._current", "self._current"),
+    ),
+    caught_by_tests(
+        "S13",
+        "clone-trusts-its-data",
+        "Data on another machine is trusted without a member's answer.",
+        Edit(History.note_machine, "if self.machine.has_moved and", "if False and"),
+    ),
     caught_by_tests(
         "S12",
         "commits-only-counted",

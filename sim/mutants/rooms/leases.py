@@ -123,7 +123,7 @@ MUTANTS = (
         ("AnswersFitTheQuestion",),
         (
             Edit(
-                AddressFinder.find,
+                AddressFinder._find_new,
                 "self._available(source, taken)",
                 f"difference([self.ranges.all[0].issuable], {_OTHERS})",
             ),
@@ -137,7 +137,7 @@ MUTANTS = (
         ("AnswersFitTheQuestion",),
         (
             Edit(
-                AddressFinder.find,
+                AddressFinder._find_new,
                 "self._available(source, taken)",
                 f"difference([source.subnet.range], {_OTHERS})",
             ),
@@ -169,6 +169,12 @@ MUTANTS = (
 )
 
 TESTED = (
+    caught_by_tests(
+        "S20",
+        "rest-ends-beside-an-added-range",
+        "A resting address is issued although an added range has free ones.",
+        Edit(AddressFinder._find_new, "if self._chooser.has_added_next(item.sources):", "if False:"),
+    ),
     caught_by_tests(
         "S37",
         "starting-host-is-certain",

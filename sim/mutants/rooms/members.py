@@ -342,7 +342,25 @@ TESTED = (
         "S13",
         "greetings-of-twins-ignored",
         "A host does not notice the greeting of another one with its identity.",
-        Edit(Links._met_itself, 'if hello.nonce not in ("", self.history.commits.nonce):', "if False:"),
+        Edit(Links._met_itself, 'if hello.nonce not in ("", self.history.commits.nonce) and', "if False and"),
+    ),
+    caught_by_tests(
+        "S13",
+        "clone-fences-the-original",
+        "A host fences itself when it meets its clone, which issues nothing.",
+        Edit(Links._met_itself, " and not gives_way", ""),
+    ),
+    caught_by_tests(
+        "S13",
+        "clone-is-admitted",
+        "A member answers a clone while the original runs.",
+        Edit(Links.greeted, "if self._may_be_clone(link, hello):", "if False:"),
+    ),
+    caught_by_tests(
+        "S13",
+        "clone-keeps-its-link",
+        "An original that is back counts as a duplicate of its clone, which issues nothing.",
+        Edit(Links._admit, "if existing.has_moved and", "if False and"),
     ),
     caught_by_tests(
         "S25",

@@ -346,6 +346,18 @@ MUTANTS = (
 
 TESTED = (
     caught_by_tests(
+        "S37",
+        "added-range-is-the-default",
+        "The lowest range is the default, also if it was just added.",
+        Edit(Ranges._set, "pools, self._pools.added)", "pools, {})"),
+    ),
+    caught_by_tests(
+        "S37",
+        "added-range-is-not-held-back",
+        "A host issues from an added range instead of asking others for the default range.",
+        Edit(Ranges._set, "if cidr in self._pools.added)", "if False)"),
+    ),
+    caught_by_tests(
         "blocks",
         "parts-of-blocks-donated",
         "A donor gives away free addresses of a block.",

@@ -45,6 +45,18 @@ MUTANTS = (
 TESTED = (
     caught_by_tests(
         "S37",
+        "named-router-is-issued",
+        "A host issues the gateway that its CNI network names.",
+        Edit(UnleasedAddresses._update_needed, ", *self.routers}", "}"),
+    ),
+    caught_by_tests(
+        "S37",
+        "named-router-is-not-reported",
+        "Other hosts do not learn of the gateway that a CNI network names.",
+        Edit(ProbeExchange._look, " | self.unleased.routers", ""),
+    ),
+    caught_by_tests(
+        "S37",
         "departed-host-has-the-gateway",
         "What a departed host has told lets others take a gateway while its owner is silent.",
         Edit(UnleasedAddresses.peers_with, "or not self._members.gone(peer)", "or True"),

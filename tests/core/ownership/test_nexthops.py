@@ -147,7 +147,7 @@ def test_no_route_leads_to_the_host_that_only_keeps_the_lease_of_a_user_of_anoth
     assert [one.host for one in answer(world, "h2", FindRoutes()).others if lease.at in one.prefix.range] == ["h1"]
 
 
-def test_groups_and_devices_get_no_route_if_their_range_is_a_part_of_the_hosts_network() -> None:
+def test_devices_get_no_route_and_groups_none_if_their_range_is_a_part_of_the_hosts_network() -> None:
     world = World(hosts=2, address_range="10.0.0.0/24", init="consensus=2", copies=1)
     answer(world, "h1", Allocate("c1", None, 5_000))
     plan = Plan(pool={"printers": Pool("10.0.0.16/28", managed=False)}, group={"web": Group(("10.0.0.200/23",))})
@@ -161,7 +161,7 @@ def test_groups_and_devices_get_no_route_if_their_range_is_a_part_of_the_hosts_n
     assert without_route("10.0.0.0/23") == {*range(16, 32)}, "a container may still have the address of the group"
     answer(world, "h1", ClaimAddress("group:web", ip("10.0.0.200"), 23, 5_000))
     assert without_route("10.0.0.0/23") == {*range(16, 32), 200}
-    assert without_route("192.168.77.0/24") == set()
+    assert without_route("192.168.77.0/24") == {*range(16, 32)}, "the devices may be behind a router"
 
 
 def test_a_container_keeps_its_route_when_a_pool_of_devices_is_laid_over_it() -> None:

@@ -16,6 +16,7 @@ from ringipam.api.cluster import Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Reconcile, Release
 from ringipam.api.views import ShowStatus
 from ringipam.core import keys
+from ringipam.core.identity.history import REBOOT_MS
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.model.address import parse_address
 from ringipam.model.lease import STATIC, VIA
@@ -276,7 +277,7 @@ def put_back_and(step):
         host.settings = replace(host.settings, boot_id=f"after {host.settings.peer}")
         world.network.cut_between(["h2"], ["h1", "h3"])
         world.restart("h2")
-        world.run_for(5_000)
+        world.run_for(REBOOT_MS)
         step()
         world.crash("h2")
         world.network.mend_all()
@@ -336,7 +337,7 @@ def test_a_late_replica_does_not_undo_its_release_in_that_conflict() -> None:
     world.network.cut_between(["h2"], ["h1", "h3", "h4"])
     world.restart(early)
     world.restart("h2")
-    world.run_for(5_000)
+    world.run_for(REBOOT_MS)
     answer(world, "h2", reconcile(made))
     claim_as("web")
     world.network.mend_all()
@@ -415,6 +416,7 @@ def test_a_lease_that_the_disk_of_an_earlier_peer_makes_while_cut_off_hides_no_l
         host.settings = replace(host.settings, peer=first)
         world.network.cut_between(["h2"], ["h1", "h3"])
         world.restart("h2")
+        world.run_for(REBOOT_MS)
         leased(answer(world, "h2", ClaimAddress("web", free.at, free.prefix_len, 15_000)))
         world.crash("h2")
         world.network.mend_all()

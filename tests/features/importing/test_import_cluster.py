@@ -370,7 +370,7 @@ def test_a_range_that_was_added_for_an_import_is_not_issued(launch: Launch, run:
     (path := tmp_path / "dhcpd.conf").write_text(
         "subnet 10.20.0.0 netmask 255.255.255.0 { range 10.20.0.1 10.20.0.9; host a { fixed-address 10.20.0.20; } }"
     )
-    assert "let no container start between `range add` and the import" in run("import", path, "--yes").out
+    assert "`ringipam range add 10.20.0.0/24` adds one" in run("import", path, "--yes").out
     client.add_range("10.20.0.0/24")
     assert "does not learn which ones the DHCP server issues" in run("import", path, "--no-pools", "--dry-run").out
 

@@ -64,6 +64,10 @@ class AddressItem(Item, kw_only=True):
     It asks again after a grant, as other requests may use up the grant.
     """
 
+    def ask_for_free_again(self) -> None:
+        self.free_until_ms = None
+        self.ring_changes = -1
+
     def start_over(self) -> None:
         self.source_index = 0
         if self.rests is Rests.AWAITED:
@@ -98,6 +102,13 @@ class AddressFinder(BaseFinder):
         self._chooser.check_open(item.sources.current)
         if verb.former and (former := self._find_former(item, verb, taken, class_)) is not None:
             return former
+        if (found := self._find_new(item, taken, waiting, class_)) is not None:
+            return found
+        item.sources.add_held_back()  # this host may have addresses in these sources itself
+        return self.find(item, verb, taken, waiting)
+
+    def _find_new(self, item: AddressItem, taken: list[int], waiting: int, class_: str) -> Found | Wait | None:
+        """Find an address in the current sources. None means that the next held-back source is needed."""
         space = self.table.space
         resting = None
         must_wait = False
@@ -114,12 +125,14 @@ class AddressFinder(BaseFinder):
                 resting = resting or found  # issued only if no other source has a free address
         if must_wait:
             return self._await_device_search()
-        if resting is not None:
-            return Wait.FREE_ADDRESS if self._awaits_free(item) else resting
-        if self._search(item, taken):
-            return Wait.SPACE
-        item.sources.add_held_back()  # this host may have addresses in these sources itself
-        return self.find(item, verb, taken, waiting)
+        if resting is None:
+            return Wait.SPACE if self._search(item, taken) else None
+        if self._awaits_free(item):
+            return Wait.FREE_ADDRESS
+        if self._chooser.has_added_next(item.sources):
+            item.ask_for_free_again()
+            return None
+        return resting
 
     # ── the id's lease ───────────────────────────────────────────────────────────────────────────
 
@@ -224,7 +237,8 @@ class AddressFinder(BaseFinder):
             if self._awaits_donors(item, item.waiter) or not self._searches.owners(issuable).complete:
                 return True
             are_owners_reachable = all(map(self.members.reachable, self._searches.owners(issuable).others))
-            if not are_owners_reachable and self.effects.now < item.since_ms + RELINK_MS:
+            may_relink = not are_owners_reachable and self.effects.now < item.since_ms + RELINK_MS
+            if may_relink and not self._chooser.has_added_next(item.sources):  # or a host that is off slows all down
                 return True
             if not is_last or item.sources.held_back:
                 item.stop_search(self._searches)

@@ -49,9 +49,8 @@ class Sources(Struct):
     """All pools of a request with `next_pools`, including those from which it gets no new address."""
 
     def add_held_back(self) -> None:
-        """Listed pools are added one at a time, so that each is used up before the next."""
-        count = 1 if self.listed else len(self.held_back)
-        self.current, self.held_back = self.current + self.held_back[:count], self.held_back[count:]
+        """Add one source, so that each is used up before the next."""
+        self.current, self.held_back = self.current + self.held_back[:1], self.held_back[1:]
 
     def in_listed(self, leases: Sequence[Lease]) -> list[Lease]:
         """The leases that lie in the listed pools, in the order of the pools."""
@@ -89,7 +88,7 @@ class SourceChooser(Part):
             if not sources.current:
                 outside = f"the subnet {verb.subnet} does not lie inside {self.ranges}"
                 raise OutOfRangeError(self._obstacles.wrong_default() if verb.subnet is None else outside)
-        if self.ranges.last and _names_no_subnet(verb):
+        if (self.ranges.last or self.ranges.later) and _names_no_subnet(verb):
             self._hold_back(sources)
         if not isinstance(verb, ClaimAddress) and verb.next_pools:
             self._list_pools(sources, verb)
@@ -106,13 +105,21 @@ class SourceChooser(Part):
         sources.current, sources.held_back = usable[:1], usable[1:]
 
     def _hold_back(self, sources: Sources) -> None:
-        """Hold back the sources that come last.
+        """Hold back the sources that come last, or were added later.
 
-        Otherwise a free address of a pool on this host would win against asking other hosts for the first range.
+        Otherwise a free address there on this host would win against asking other hosts for the first range.
         """
-        count = next((index for index, source in enumerate(sources.current) if source.subnet in self.ranges.last), 0)
+        held = *self.ranges.last, *self.ranges.later
+        count = next((index for index, source in enumerate(sources.current) if index and source.subnet in held), 0)
         if any(map(self.is_open, sources.current[:count])):
             sources.current, sources.held_back = sources.current[:count], sources.current[count:]
+
+    def has_added_next(self, sources: Sources) -> bool:
+        """Whether an added range without a pool is next. Its free addresses come before resting ones (S20)."""
+        if sources.listed or not sources.held_back:
+            return False
+        subnet = sources.held_back[0].subnet
+        return subnet in self.ranges.later and subnet not in self.ranges.last
 
     def are_outdated(self, sources: Sources, verb: SingleRequest) -> bool:
         """Whether the ranges, or pools that matter to this request, have changed since `choose`."""

@@ -10,7 +10,7 @@ from msgspec import structs
 from routed_nodes import daemon, in_own_network, pass_time, routed, site
 from support.holders import leased
 from support.solo import ip
-from support.verbs import answer, refusal
+from support.verbs import answer, refusal, restart
 from support.worlds import world_of
 
 from ringipam.api.cluster import RemovePeers
@@ -56,6 +56,19 @@ def test_a_holder_gets_its_address_once_the_members_have_confirmed_the_data(verb
     start_others(world)
 
     assert leased(answer(world, "h1", verb or again))
+
+
+def test_a_clone_repeats_no_address_even_without_verify() -> None:
+    world = world_of(2, checked=False)
+    host = world.hosts["h1"]
+    host.settings = replace(host.settings, hardware=("original",))
+    restart(world, "h1", run_ms=3_000)
+    lease = leased(answer(world, "h1", WEB))
+    world.crash("h2")
+    host.settings = replace(host.settings, boot_id="second", hardware=("clone",))
+    restart(world, "h1", run_ms=30_000)
+
+    refusal(world, "h1", structs.replace(WEB, lease=lease.lease), UnverifiedError, "other network cards")
 
 
 def test_no_holder_gets_it_on_a_host_that_was_removed() -> None:

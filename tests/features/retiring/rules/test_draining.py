@@ -152,7 +152,7 @@ def test_a_request_that_waits_gets_an_address_of_a_range_that_is_restored_meanwh
     waiting = world.ask("h1", Allocate("waits", None, 10_000))
 
     submit(world, "h1", MarkRange(NEW, None))
-    world.run_for(1_000)
+    until(world, lambda: not waiting.open, 10_000)  # it first asks the other hosts for the older range
 
     assert waiting.answer.lease.block == NEW
 

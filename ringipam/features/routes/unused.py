@@ -1,0 +1,44 @@
+"""Keeps an added range without routes until something behind a host has an address there.
+
+The range may be a network of devices behind a router, which an import or a pool is about to record. Routes would cut
+the hosts off from it meanwhile. The first host with such a lease writes the document `routed/CIDR`, which stays.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from ringipam.core.part import Part
+from ringipam.core.ring.intervals import difference
+from ringipam.errors import RequestError
+from ringipam.model.address import Cidr
+
+ROUTED = "routed/"
+CHECK_MS = 5_000
+"""How often a host looks for leases if nobody asks it for routes."""
+WITHOUT_DOCUMENT = "0.6"
+"""Hosts of this release route every range, and do not say which ones they use."""
+
+
+class UnusedRanges(Part):
+    def enter(self) -> None:
+        self.timers.every(CHECK_MS, self.note_leases)
+
+    def all(self) -> list[Cidr]:
+        """The ranges that get no routes yet."""
+        unused = self._unannounced()
+        releases = (member.release for member in self.members.all() if not member.standing.gone)
+        if unused and any(release.startswith(WITHOUT_DOCUMENT) for release in releases):
+            return []
+        return unused
+
+    def note_leases(self) -> None:
+        """Tell all hosts of the ranges that are in use here. Devices and containers on a LAN need no routes."""
+        for whole in self._unannounced():
+            lans = [pool.subnet.range for pool in self.pools.all.values() if pool.announce or not pool.managed]
+            if any(self.holders.leases_within(*span) for span in difference([whole.range], lans)):
+                with suppress(RequestError):  # there are too many documents
+                    self.shared.change({f"{ROUTED}{whole}": "1"})
+
+    def _unannounced(self) -> list[Cidr]:
+        return [whole for whole in self.ranges.later if f"{ROUTED}{whole}" not in self.shared.contents]
