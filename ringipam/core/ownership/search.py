@@ -264,10 +264,12 @@ class Searches(Part):
         timeout_ms = self.settings.donor_ms
         if exact:
             self.possession.note_asked(search.key.wanted)
+        is_claim = exact and end - start == 1
+        is_unaware = is_claim and not self.unleased.hosts_with(start)
 
         def request(number: int) -> SpaceRequest:
             known = range_fingerprint(self.possession.ring, search.key.wanted, number)
-            return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known, is_named)
+            return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known, is_named, is_unaware)
 
         search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))
 

@@ -41,6 +41,8 @@ class SpaceRequest(Body):
     """The range's fingerprint in the sender's ring, salted with `number`. A refusal omits segments if it matches."""
     is_named: Added[bool] = False
     """A user has named this block, which may be in use already. The donor grants it, however little space remains."""
+    is_unaware: Added[bool] = False
+    """For a claim: the sender knows of no host that has the address as its own (safety.md S37)."""
 
 
 @message(10)

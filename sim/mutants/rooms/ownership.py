@@ -407,7 +407,13 @@ TESTED = (
         "S37",
         "grant-overtakes-own-address",
         "A grant for a claim arrives before gossip has told that its donor has the address itself.",
-        Edit(Donor._give_exactly, "self._tell_own(asker, wanted)", "pass"),
+        Edit(Donor._give_exactly, "self._tell_own(asker, wanted)", "False"),
+    ),
+    caught_by_tests(
+        "S37",
+        "grant-to-an-unaware-claim",
+        "A claim gets another host's own address, as the owner's message about that was lost.",
+        Edit(Donor._give_exactly, "and request.is_unaware", "and False"),
     ),
     caught_by_tests(
         "S9",

@@ -13,6 +13,7 @@ from ringipam.api.views import Why
 from ringipam.core.unleased.address_reports import HAD, OWN
 from ringipam.core.unleased.probes import LASTING_MS
 from ringipam.core.wire.gossip import CompareMembers, Members, Rumour
+from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import InUseError, RequestTimeoutError
 from ringipam.model.address import address_text
 from ringipam.model.lease import NAMED, VIA
@@ -79,10 +80,13 @@ def test_conflicts_shows_a_user_with_the_address_that_a_host_has_on_a_bridge_of_
     assert in_doubt(world, "h2") == (["10.0.0.9"] if is_shown else [])
 
 
+@pytest.mark.parametrize("seed", range(1, 31))
 @pytest.mark.parametrize("holder", ["fixed", "claimed", "user:bob"])
-def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard_of_that(holder: str) -> None:
+def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard_of_that(
+    holder: str, seed: int
+) -> None:
     """The grant can be faster than the comparison of documents, above all if there are many."""
-    world, address = World(copies=2, checked=False), ip("10.0.0.9")
+    world, address = World(seed, copies=2, checked=False), ip("10.0.0.9")
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     world.run_for(5_000)
     world.crash("h3")
@@ -92,6 +96,8 @@ def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard
     world.restart("h3")
     for _ in range(4):
         world.network.drop_next(CompareMembers)
+    if seed % 2 == 0:
+        world.network.drop_next(StoreLasting)  # the report that the owner sends ahead
 
     claim = ClaimAddress(holder, address, 24, 20_000, is_new=holder == "fixed")
     refusal(world, "h3", claim, InUseError)
