@@ -715,7 +715,7 @@ class TargetDict(TypedDict):
 
 
 class RemovalDict(TypedDict):
-    """The first four fields tell what was done, the others what a dry run would do."""
+    """The first five fields tell what was done, the others what a dry run would do."""
 
     removed: NotRequired[list[str]]
     taken: NotRequired[int]
@@ -724,8 +724,12 @@ class RemovalDict(TypedDict):
     """With `force`: hosts that did not answer."""
     also: NotRequired[list[str]]
     """Hosts that coordinated a removal at the same time."""
+    adopted: NotRequired[list[LeaseDict]]
+    """Their leases that stay, as the holders may be elsewhere."""
     would_remove: NotRequired[list[str]]
     would_take: NotRequired[int]
+    would_adopt: NotRequired[bool]
+    """Whether copied claims would stay. Not while a member runs release 0.6."""
     in_use: NotRequired[int]
     hosts: NotRequired[list[TargetDict]]
     must_answer: NotRequired[list[str]]

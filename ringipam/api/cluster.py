@@ -59,14 +59,20 @@ class TargetReport(Report):
 
 
 class RemovalReport(Report):
-    """The first four fields tell what was done, the others what a dry run would do."""
+    """The first five fields tell what was done, the others what a dry run would do."""
 
     removed: list[str] | UnsetType = UNSET
     taken: Annotated[int, about("Addresses that were taken over.")] | UnsetType = UNSET
     without: Annotated[list[str], about("With `force`: hosts that did not answer.")] | UnsetType = UNSET
     also: Annotated[list[str], about("Hosts that coordinated a removal at the same time.")] | UnsetType = UNSET
+    adopted: (
+        Annotated[list[LeaseReport], about("Their leases that stay, as the holders may be elsewhere.")] | UnsetType
+    ) = UNSET
     would_remove: list[str] | UnsetType = UNSET
     would_take: int | UnsetType = UNSET
+    would_adopt: (
+        Annotated[bool, about("Whether copied claims would stay. Not while a member runs release 0.6.")] | UnsetType
+    ) = UNSET
     in_use: int | UnsetType = UNSET
     hosts: list[TargetReport] | UnsetType = UNSET
     must_answer: list[str] | UnsetType = UNSET

@@ -75,6 +75,7 @@ def who_has(options: Namespace, address: str) -> str:
         if own:
             pool = daemon.plan()["plan"].get("pool", {}).get(found["pool"], {})
             is_device = own[0].class_ == STATIC and not pool.get("managed", True)  # any host can release that
+            is_device |= bool(own[0].adopted_from) and own[0].adopted_from == own[0].host
             return _holder(own[0], own[0].host if is_device else daemon.status()["peer"]["name"], found["missing"])
         if leases:
             return f"it has no lease of its own, and lies in the block {leases[0].subnet} of {leases[0].id}"
@@ -100,7 +101,11 @@ def _holder(lease: Lease, here: str, silent: Collection[str]) -> str:
 
 
 def _release(holder: str, *address: str) -> str:
+    return f"`{release_command(holder, *address)}`"
+
+
+def release_command(holder: str, *address: str) -> str:
     command = ["ringipam", "release"]
     if holder.startswith("-"):
         command.append("--")
-    return f"`{shlex.join([*command, holder, *address])}`"
+    return shlex.join([*command, holder, *address])

@@ -51,6 +51,7 @@ def all_checkers(world: World) -> list[Checker]:
     from sim.checkers.plan.pools import PoolsAreRespected
     from sim.checkers.ring.laws import RingsJoinInAnyOrder
     from sim.checkers.ring.size import RingStaysSmall
+    from sim.checkers.rounds.adoption import AdoptedClaimsStay
     from sim.checkers.rounds.ranges import NewRangesAreKnownToTwo, RangesAreAgreedOn
     from sim.checkers.rounds.takeovers import (
         EpochsAndStandingsGoOn,
@@ -80,6 +81,7 @@ def all_checkers(world: World) -> list[Checker]:
         AcknowledgedIsDurable,
         NobodyWasToldTwice,
         LastingLeasesLast,
+        AdoptedClaimsStay,
         PoolsAreRespected,
         DiskHoldsWhatMemoryDoes,
         OneRecordAStep,

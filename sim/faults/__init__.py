@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from ringipam.core.rng import Rng
 from sim.faults import (
+    adoption,
     clocks,
     departures,
     disks,
@@ -37,6 +38,7 @@ KINDS: dict[str, Kind] = {
     **disks.KINDS,
     **operators.KINDS,
     **departures.KINDS,
+    **adoption.KINDS,
     **mistakes.KINDS,
     **plans.KINDS,
     **snapshots.KINDS,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ringipam.core.durable import PutRound
 from ringipam.core.events import Send
@@ -55,6 +55,15 @@ def _insist(world: World, host: Host, then: str) -> None:
 def _removal(world: World, fault: Fault) -> bool:
     """One or two hosts die for good and are removed, by one operator or by two at once."""
     dead = spare(world, fault, 1 if world.keeps_assumptions else 1 + fault.strength % 2)
+    return _kill_and_remove(world, fault, dead)
+
+
+def remove_dead(world: World, fault: Fault, name: str) -> bool:
+    """Like the fault `removal`, for exactly this host."""
+    return _kill_and_remove(world, fault, spare(world, replace(fault, hosts=(name,))))
+
+
+def _kill_and_remove(world: World, fault: Fault, dead: list[Host]) -> bool:
     if not dead or not may_lose(world):
         return False
     for host in dead:

@@ -200,6 +200,8 @@ def _faults(world: World, plan: Plan, rng: Rng) -> list[Fault]:
     faults = draw(rng, plan.faults, hosts, plan.faulty_ms, only_a=plan.keeps_assumptions)
     if is_swarm:
         faults += besides(world.stream("ranges"), "range-add", variety(plan.seed).added, hosts, plan.faulty_ms)
+        adoptions = variety(plan.seed).adoptions if plan.copies else 0
+        faults += besides(world.stream("adoptions"), "adoption", adoptions, hosts, plan.faulty_ms)
         faults.sort(key=lambda fault: fault.at_ms)
     if plan.features:
         if is_swarm:

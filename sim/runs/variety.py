@@ -14,6 +14,8 @@ STREAM = 243_863
 """An arbitrary number, chosen so that nearly all seeds named in tests and mutants remain the same runs."""
 RANGES_STREAM = 1_659_540
 """The same for features of several ranges."""
+ADOPTION_STREAM = 174_784
+"""The same for adopted claims."""
 SECOND = ("10.200.0.0/27", "10.200.0.0/24", "fd01::/122", "fd01::/64")
 HOUSEKEEPING_MS = 100
 """Allows 180 rounds in one run, after which an idle fragment is merged with its neighbour."""
@@ -35,6 +37,8 @@ class Variety:
     """The share of requests, in per mille, for an address in each of two subnets, or in either of them."""
     added: int = 0
     """How often operators add a range while faults strike."""
+    adoptions: int = 0
+    """How often a host dies with claims, whose holders then ask again."""
 
 
 def variety(seed: int) -> Variety:
@@ -48,6 +52,7 @@ def variety(seed: int) -> Variety:
         second=ranges.pick(SECOND) if drawn < 250 else "",
         together=ranges.between(100, 500) if drawn < 250 else 0,
         added=ranges.between(1, 3) if 150 <= drawn < 400 else 0,
+        adoptions=2 if Rng(seed ^ ADOPTION_STREAM).chance(150) else 0,
     )
 
 

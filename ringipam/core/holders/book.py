@@ -14,7 +14,17 @@ from ringipam.core.wire.leases import LeaseSpan
 from ringipam.errors import NotFoundError
 from ringipam.model.address import Range, to_address
 from ringipam.model.attachment import SAME
-from ringipam.model.lease import BLOCK, LASTING, OVERTAKEN, STATIC, Lease, LeaseFilter, is_nameless, spare_pool
+from ringipam.model.lease import (
+    BLOCK,
+    LASTING,
+    OVERTAKEN,
+    STATIC,
+    Lease,
+    LeaseFilter,
+    is_nameless,
+    is_taken_over,
+    spare_pool,
+)
 
 DIGEST_SIZE = 8
 SCANNED_MAX = 2_000
@@ -100,6 +110,8 @@ def exclude_each_other(first: Lease, second: Lease) -> bool:
     the block was leased. A block of spare addresses has no containers.
     """
     if Range(*first.span).intersect(Range(*second.span)) is None:
+        return False
+    if is_taken_over(first, second) or is_taken_over(second, first):
         return False
     return not any(
         block.class_ == BLOCK
@@ -286,3 +298,19 @@ class LeaseBook:
     def block_over(self, address: int) -> Lease | None:
         """The lease of the block that contains an address."""
         return next(iter(self.blocks_within(address, address + 1)), None)
+
+
+def without_replaced(leases: dict[str, Lease]) -> list[Lease]:
+    """Take leases by number, and return them in order, except those whose addresses went to a later lease."""
+    book = LeaseBook()
+    starts = SortedDict()
+    for _, lease in sorted(leases.items(), reverse=True):
+        inside = (starts[at] for at in starts.irange(lease.at, lease.span.end - 1))
+        if not clashes(lease, filter(None, (book.block_over(lease.at), *inside))):
+            book.add(lease)
+            starts[lease.at] = lease
+    return list(book)
+
+
+def clashes(lease: Lease, others: Iterable[Lease]) -> bool:
+    return any(other.at == lease.at or exclude_each_other(other, lease) for other in others)

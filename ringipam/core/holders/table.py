@@ -44,13 +44,13 @@ from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.ring.quarantine import Resting
 from ringipam.core.ring.space import Space
 from ringipam.core.unleased.address_reports import OWN
-from ringipam.core.wire.leases import Registration
+from ringipam.core.wire.leases import Registration, StoreLasting
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.members import Free
 from ringipam.core.wire.space import Rest
 from ringipam.errors import PeerError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text, parse_address
-from ringipam.model.lease import LASTING, MACHINE, STATIC, Lease
+from ringipam.model.lease import LASTING, MACHINE, STATIC, Lease, is_taken_over
 
 if TYPE_CHECKING:
     from ringipam.core.state import State
@@ -187,6 +187,18 @@ class AddressTable:
         self._take(lease)
         self._leases.add(lease)
         self._effects.change(PutLease(lease))
+        if self._register.changes:
+            self._end_adopted(lease.at)
+
+    def _end_adopted(self, address: int) -> None:
+        """End an adopted lease whose holder has a lease of this host now. The address is not free in between (S46)."""
+        adopted, own = self._register.at(address), self._leases.at(address)
+        if adopted and own and is_taken_over(adopted, own) and self._possession.possesses(address, address + 1):
+            number = self._register.changes[address].number + 1
+            ended = Registration(address, self._possession.ring.at(address), number, adopted, held=False)
+            self._register.put(ended)
+            for peer in self._members.others():
+                self._effects.send(peer, StoreLasting(number=0, segments=(), changes=(ended,)))
 
     def relabel(self, lease: Lease) -> None:
         """Store new labels of a lease of this host."""
@@ -347,6 +359,8 @@ class AddressTable:
             self._withhold(lo, hi)
         for lease in self._holders.held_at(start, end):
             self._withhold(lease.at, lease.at + 1)
+            if lease.adopted_from:
+                self._end_adopted(lease.at)
 
     def await_host(self, address: int) -> None:
         """Let an address rest that a host uses without a lease, until the other hosts have heard of that use (S37).
@@ -418,11 +432,11 @@ class AddressTable:
         """
         if before is None or not before.held or before.claim.owner != self._me or change.claim.owner == self._me:
             return
-        is_taken_over = before.claim.epoch != change.claim.epoch
-        if is_taken_over and change.number > before.number:
+        has_new_epoch = before.claim.epoch != change.claim.epoch
+        if has_new_epoch and change.number > before.number:
             return  # the takeover may have adopted the lease, which may have been released since
         is_contested = before.claim.stamp == change.claim.stamp or change.address in self._possession.in_conflict
-        is_contested |= is_taken_over
+        is_contested |= has_new_epoch
         is_mine = self._possession.ring.at(change.address).owner == self._me and not self._history.fenced
         if (is_contested or is_mine) and before.lease.id != change.lease.id:
             self._add_conflict(change, before.lease)
@@ -462,6 +476,7 @@ class AddressTable:
         # not store the lease under its own claim either: that claim would outrank an end that is still on its way.
         if self._register.at(address) is not None:
             self._withhold(address, address + 1)
+            self._end_adopted(address)
         elif known is not None:
             self.free(address, address + 1)
         else:  # the address may have arrived before the removal of its machine (S38)

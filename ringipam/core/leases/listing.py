@@ -162,9 +162,11 @@ class Listings(Part):
         lasting = self.register.of(holder)
         if verb.cluster:
             lasting = [*lasting, *(lease for lease in self._outside_ranges() if lease.id == holder)]
-        if lasting and verb.own:
+        leases = self.leases.of(holder)
+        if verb.own:
+            leases = [lease for lease in leases if not lease.adopted_from]
             lasting = list(filter(self.holders.is_meant, lasting))
-        return [*self.leases.of(holder), *map(as_claimed, lasting)]
+        return [*leases, *map(as_claimed, lasting)]
 
     def _outside_ranges(self) -> list[Lease]:
         """The reserved leases that stay only here until their range is added."""

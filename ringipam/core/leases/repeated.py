@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.errors import NotReadyError
 from ringipam.model.attachment import ASKED_FOR, BOOT, NETNS_ID
-from ringipam.model.lease import CONTAINER, DESCRIPTION, LABELS_MAX, MARKED, NAMED, STATIC, VIA, Lease, fitted
+from ringipam.model.lease import ADOPTED, CONTAINER, DESCRIPTION, LABELS_MAX, MARKED, NAMED, STATIC, VIA, Lease, fitted
 from ringipam.model.marks import bits_of, mark_of
 from ringipam.model.public import NO_LABELS
 
@@ -36,6 +36,8 @@ def asked_again(lease: Lease, verb: Allocate | AllocateBlock | ClaimAddress) -> 
         lease = replace(lease, labels=fitted(verb.labels))
     elif note := new_description(lease, verb.labels):
         lease = lease.changed(note)
+    if lease.adopted_from:
+        lease = lease.changed({ADOPTED: ""})
     if BOOT in lease.labels and VIA not in verb.labels:
         lease = lease.changed({ASKED_FOR: "1"})
     if lease.class_ == CONTAINER and not isinstance(verb, AllocateBlock) and verb.class_ == STATIC and not lease.via:

@@ -95,9 +95,17 @@ class Outcomes(Part):
             self._tell(peer, outcome)
 
     def _tell(self, peer: str, outcome: RoundOver) -> None:
-        """Send an outcome. A DHCP server first gets the leases that a takeover found, or it would doubt them (S30)."""
-        if outcome.done and peer in self.shared.dhcp:
-            changes = (self.register.changes[lease.at] for lease in self.register.of_machines())
+        """Send an outcome, after some of the takeover's lasting leases.
+
+        A member deletes its replica of a removed host, so it gets the adopted leases (S45). A DHCP server gets the
+        leases of machines, or it would doubt them (S30).
+        """
+        if outcome.done:
+            held = (lease for start, end, _ in outcome.segments for lease in self.register.held_within(start, end))
+            leases = [lease for lease in held if lease.adopted_from]
+            if peer in self.shared.dhcp:
+                leases += self.register.of_machines()
+            changes = (self.register.changes[lease.at] for lease in leases)
             for page in pages([change for change in changes if change.claim.epoch == outcome.epoch], CHANGES_PAGE):
                 self.effects.send(peer, StoreLasting(number=0, segments=(), changes=page))
         self.effects.send(peer, outcome)

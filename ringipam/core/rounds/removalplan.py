@@ -92,9 +92,11 @@ class RemovalPlans(Part):
             for segment in self.possession.ring.segments()
             if self._pledges.removed_or_target(segment.claim.owner, targets)
         )
+        members = filter(None, map(self.members.get, electorate))
         return RemovalReport(
             would_remove=list(targets),
             would_take=owned,
+            would_adopt=not any(member.release.startswith("0.6.") for member in members),
             in_use=self._in_use(targets, found),
             hosts=[self._known_of(peer, found) for peer in targets],
             must_answer=[name_of(peer) for peer in electorate],

@@ -6,7 +6,7 @@ from typing import Annotated, NamedTuple
 from ringipam.core.wire import limits
 from ringipam.core.wire.claims import Segments
 from ringipam.core.wire.fields import HAS_ADDRESSES, Added, Body, Check, Count, Hash, PeerOrNobody, Spans, Wide, message
-from ringipam.core.wire.leases import Holder
+from ringipam.core.wire.leases import Holder, LeaseId
 
 
 @HAS_ADDRESSES
@@ -43,6 +43,8 @@ class SpaceRequest(Body):
     """A user has named this block, which may be in use already. The donor grants it, however little space remains."""
     is_unaware: Added[bool] = False
     """For a claim: the sender knows of no host that has the address as its own (safety.md S37)."""
+    adopted: Added[LeaseId] = ""
+    """For a claim: the number of the adopted lease that the sender has stored for the address (safety.md S46)."""
 
 
 @message(10)

@@ -235,9 +235,17 @@ class TenantAsker:
             with suppress(NotFoundError):
                 released += (await self._ask(release)).leases
         if not released:
+            await self._check_not_adopted(verb)
             own = await self._ask(Leases(own=True, where=LeaseFilter(id=verb.id)))  # only this form says `recovering`
             raise no_such_lease(verb, may_come_back=own.recovering)
         return LeaseList(tuple(released))
+
+    async def _check_not_adopted(self, verb: Release) -> None:
+        """Raise an error if the id has a lease of a removed host, which an id alone does not release."""
+        if verb.address is None and verb.lease is None:
+            for lease in (await self._ask(Leases(verb.id))).leases:
+                if lease.adopted_from and self._tenant.has(lease.span):
+                    raise NotFoundError(f"the host of {lease.id} was removed: name its address, {lease.address}")
 
     async def _list(self, verb: Leases) -> LeaseList:
         tenant, pattern = self._tenant, verb.where.id

@@ -21,7 +21,7 @@ from ringipam.core.unleased.gateways import ends_with_its_network
 from ringipam.errors import InUseError, OutOfRangeError, RingIpamError
 from ringipam.log import get_logger
 from ringipam.model.address import Cidr, address_text
-from ringipam.model.lease import Lease
+from ringipam.model.lease import AUXILIARY, Lease
 from ringipam.node.store.files import replace_file
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, GATEWAYS, POOL, Driver, Gateway, is_in_block
@@ -144,6 +144,7 @@ class Reconciler:
         await self._release_forgotten(unknown if its_own else [])
         await self._hold_gateways(snapshot, leases)
         await self._hold_reserved(snapshot, leases)
+        await self._mark_reserved(snapshot)
 
     async def _look(self) -> Snapshot:
         """Return what Docker has, and lease again what it has released too early. Raises ApiError or RingIpamError."""
@@ -297,6 +298,16 @@ class Reconciler:
                     errors.append(error)
         if errors:
             raise errors[0]
+
+    async def _mark_reserved(self, snapshot: Snapshot) -> None:
+        """Mark the leases of auxiliary addresses."""
+        reserved = {address for network in self._ours(snapshot) for address in network.reserved}
+        if not reserved:
+            return
+        for lease in await self._leases.of():
+            if lease.at in reserved and lease.role == ENDPOINT and AUXILIARY not in lease.labels:
+                with suppress(InUseError):  # it has another holder by now
+                    await self._driver.mark_auxiliary(lease, HOLD_TIMEOUT_MS)
 
     async def _hold_again(self) -> None:
         """Claim the gateways of the last comparison again, except those that Docker has released since."""

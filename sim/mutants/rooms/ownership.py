@@ -55,7 +55,7 @@ MUTANTS = (
         "S7",
         "A donor grants an address that is claimed without looking whether it is leased.",
         ("LeasesInsidePossession", "NoAddressLeasedTwice"),
-        (Edit(Donor._give_exactly, "elif held := self.holders.held(*wanted):", "elif held := []:"),),
+        (Edit(Donor._give_exactly, "in self.holders.held(*wanted) if", "in () if"),),
         shown=Shown(1),
     ),
     Mutant(
@@ -407,13 +407,13 @@ TESTED = (
         "S37",
         "grant-overtakes-own-address",
         "A grant for a claim arrives before gossip has told that its donor has the address itself.",
-        Edit(Donor._give_exactly, "self._tell_own(asker, wanted)", "False"),
+        Edit(Donor._is_too_early, "self._tell_own(asker, wanted)", "False"),
     ),
     caught_by_tests(
         "S37",
         "grant-to-an-unaware-claim",
         "A claim gets another host's own address, as the owner's message about that was lost.",
-        Edit(Donor._give_exactly, "and request.is_unaware", "and False"),
+        Edit(Donor._is_too_early, "and request.is_unaware", "and False"),
     ),
     caught_by_tests(
         "S9",

@@ -143,7 +143,8 @@ class AddressFinder(BaseFinder):
                 lease.subnet == network(source.subnet) or (verb.pool and lease.at in source.subnet.range)
                 for source in sources.listed or sources.current + sources.held_back
             ) or self._was_default(lease, verb)
-            if in_subnet and lease.class_ != BLOCK and same_labels(lease, verb) and lease.at not in taken:
+            may_answer = lease.class_ != BLOCK and not lease.adopted_from
+            if in_subnet and may_answer and same_labels(lease, verb) and lease.at not in taken:
                 return self._on_bridge(lease) if lease.id.startswith(GATEWAY) else lease
         return None
 

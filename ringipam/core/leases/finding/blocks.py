@@ -32,7 +32,9 @@ class BlockItem(Item):
 
 class BlockFinder(BaseFinder):
     def find(self, item: BlockItem, verb: AllocateBlock) -> Found | Wait:
-        leases = self.leases.of(verb.id)
+        leases = [
+            lease for lease in self.leases.of(verb.id) if not lease.adopted_from or lease.span == claimed_by(verb)
+        ]
         sources = item.sources
         wanted = sources.listed or sources.current + sources.held_back
         for lease in sources.in_listed(leases) if sources.listed else leases:
