@@ -58,6 +58,7 @@ from sim.checkers.ownership.witnesses import NewcomersAreVouchedFor
 from sim.checkers.plan.pools import PoolsAreRespected
 from sim.checkers.ring.laws import RingsJoinInAnyOrder
 from sim.checkers.ring.size import RingStaysSmall
+from sim.checkers.rounds.adoption import AdoptedClaimsStay
 from sim.checkers.rounds.ranges import NewRangesAreKnownToTwo, RangesAreAgreedOn
 from sim.checkers.rounds.takeovers import (
     EpochsAndStandingsGoOn,
@@ -114,6 +115,7 @@ PAIRS: list[tuple[str, type[Checker]]] = [
     ("nothing-is-reconciled", Convergence),
     ("released-and-lost", NothingLeaks),
     ("restart-frees-leased-addresses", RisesFromEveryRecord),
+    ("claims-end-with-their-host", AdoptedClaimsStay),
     ("routes-lead-to-the-writer", RoutesLeadToTheContainers),
 ]
 

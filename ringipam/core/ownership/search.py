@@ -266,13 +266,13 @@ class Searches(Part):
             self.possession.note_asked(search.key.wanted)
         is_claim = exact and end - start == 1
         is_unaware = is_claim and not self.unleased.hosts_with(start)
-        adopted = self.holders.adopted_at(start) if is_claim else None
-        known_lease = adopted.lease if adopted else ""
+        lasting = self.register.at(start) if is_claim else None
+        adopted = lasting.lease if lasting and lasting.adopted_from else ""
 
         def request(number: int) -> SpaceRequest:
             known = range_fingerprint(self.possession.ring, search.key.wanted, number)
             return SpaceRequest(
-                number, start, end, search.want, exact, urgent, timeout_ms, known, is_named, is_unaware, known_lease
+                number, start, end, search.want, exact, urgent, timeout_ms, known, is_named, is_unaware, adopted
             )
 
         search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))

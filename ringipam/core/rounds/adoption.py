@@ -19,14 +19,16 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from ringipam.core.holders.book import without_replaced
+from ringipam.core.holders.book import clashes, without_replaced
 from ringipam.core.members.shared import FORMER
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.wire.claims import Segment
 from ringipam.core.wire.leases import Registration
 from ringipam.core.wire.members import Standing
+from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.model.lease import ADOPTED, ALSO_ON, BLOCK, DEVICE, STATIC, TICKET, VIA, Lease, outlives_host
 
 
@@ -58,8 +60,17 @@ class Adoption(Part):
         successor = self.shared.contents.get(f"{FORMER}{peer}", "")
         return bool(successor) and not self._is_out(successor, targets)
 
+    def without_leases(self, taken: Iterable[Segment], leased_here: Intervals, leased_twice: Intervals) -> Intervals:
+        """The addresses that a takeover gives to this host, and that no member leases. Call this before the takeover.
+
+        A block that an earlier round has adopted does not count, as the claims in its rest are still to come.
+        """
+        mine = (Range(start, end) for start, end, claim in taken if claim.owner == self.me)
+        blocks = (lease.span for lease in self.leases.blocks_within(*ALL_ADDRESSES) if lease.adopted_from)
+        return Intervals(difference(mine, [*difference(leased_here, blocks), *leased_twice]))
+
     def adopt(self, leases: Iterable[Lease], unleased: Intervals, targets: Sequence[str], end: int) -> None:
-        """Adopt the leases in the addresses that a round has just given to this host, and that no member leases.
+        """Adopt those of these leases that lie in `unleased`. Call this in the step of the takeover, after it.
 
         The round covers the addresses below `end`. If replicas differ, the later lease of an address counts.
         """
@@ -79,8 +90,10 @@ class Adoption(Part):
         return all(self._is_out(segment.claim.owner, targets) for segment in later)
 
     def _has_ended(self, lease: Lease) -> bool:
-        """Whether a lasting lease shows that a replica is outdated. The lease may itself have become lasting."""
-        return any(change.held or change.lease.lease == lease.lease for change in self.register.within(*lease.span))
+        """Whether another lease shows that a replica is outdated. The lease may also have become lasting, and ended."""
+        known = self.register.changes.get(lease.at)
+        was_shared = known is not None and known.lease.lease == lease.lease
+        return was_shared or clashes(lease, self.holders.held(*lease.span))
 
     def _begin(self, copied: Lease) -> None:
         # No runtime here may release it, and it has no routes of its own any more.

@@ -411,4 +411,16 @@ TESTED = (
         "An address that is excluded at a restart loses its strict rest.",
         Edit(AddressTable._fill, "self._withhold(start, end)", "self.space.remove(start, end)"),
     ),
+    caught_by_tests(
+        "S46",
+        "adopted-lease-stays-beside-its-claim",
+        "An adopted lease goes on after its holder has claimed the address.",
+        Edit(AddressTable.begin, "self._end_adopted(lease.at)", "pass"),
+    ),
+    caught_by_tests(
+        "S46",
+        "id-alone-means-an-adopted-lease",
+        "A new host with the removed host's name takes its ids for its own.",
+        Edit(Holders.is_meant, "if lease.adopted_from:", "if False:"),
+    ),
 )

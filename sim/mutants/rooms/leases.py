@@ -9,6 +9,7 @@ from ringipam.core.leases.finding.blocks import BlockFinder
 from ringipam.core.leases.finding.claims import ClaimFinder
 from ringipam.core.leases.finding.common import same_labels
 from ringipam.core.leases.listing import Listings
+from ringipam.core.leases.releases import Releases
 from ringipam.core.leases.repeated import asked_again, merged, relabelled
 from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
 
@@ -166,6 +167,16 @@ MUTANTS = (
         "An address that its holder claims after an allocation is still released by `reconcile`.",
         Edit(asked_again, "if lease.class_ == CONTAINER and", "if False and"),
     ),
+    Mutant(
+        "any-claim-takes-an-adopted-address",
+        "S46",
+        "A claim gets the adopted address of another id.",
+        ("AdoptedClaimsStay",),
+        (Edit(ClaimFinder.find, " and adopted.id == verb.id", ""),),
+        shown=Shown(1, faults="adoption"),
+        standard=False,
+        features=True,
+    ),
 )
 
 TESTED = (
@@ -246,5 +257,17 @@ TESTED = (
         "reaper-trusts-disputed-labels",
         "CNI's reaper goes by the labels of a lease, although disk and replica name different namespaces.",
         Edit(merged, "if BOOT in own.labels else later", "if False else later"),
+    ),
+    caught_by_tests(
+        "S46",
+        "id-alone-gets-an-adopted-block",
+        "A request for any block gets a removed host's block with the same id.",
+        Edit(BlockFinder.find, "not lease.adopted_from or", "True or"),
+    ),
+    caught_by_tests(
+        "S46",
+        "id-alone-releases-an-adopted-block",
+        "A release by id also ends a removed host's block with the same id.",
+        Edit(Releases._meant_by_id, "lease.adopted_from or _is", "_is"),
     ),
 )

@@ -495,4 +495,10 @@ TESTED = (
         "A host accepts grants that the sender did not write.",
         Edit(Searches.granted, " or segment.claim.writer != donor", ""),
     ),
+    caught_by_tests(
+        "S46",
+        "adopted-address-granted-blindly",
+        "An adopted address goes to a host that does not know its lease.",
+        Edit(Donor._give_exactly, "adopted.lease != request.adopted", "False"),
+    ),
 )

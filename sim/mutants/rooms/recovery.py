@@ -188,4 +188,10 @@ TESTED = (
         Edit(Replication._continue, "if not copy.changed and copy.compared is not None:", "if False:"),
         Edit(Replication._continue, "copy.dated = copy.compared is None", "copy.compared, copy.dated = None, True"),
     ),
+    caught_by_tests(
+        "S45",
+        "replica-deleted-between-rounds",
+        "The first round of a removal deletes the replicas.",
+        Edit(Replication._delete_departed, "if peer not in self.possession.ring.owners():", "if True:"),
+    ),
 )

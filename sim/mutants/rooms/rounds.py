@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core.rounds.adoption import Adoption
 from ringipam.core.rounds.leaving import Leaving
 from ringipam.core.rounds.outcomes import Outcomes
 from ringipam.core.rounds.pledges import Pledges
@@ -167,6 +168,16 @@ MUTANTS = (
         ("UnheardTakeoverIsWithheld",),
         (Edit(UnannouncedTakeover.start, "in self._taken():", "in ():"),),
         shown=Shown(144, seconds=80),
+        features=True,
+    ),
+    Mutant(
+        "claims-end-with-their-host",
+        "S45",
+        "A takeover adopts nothing.",
+        ("AdoptedClaimsStay",),
+        (Edit(Adoption.adopt, "if not self._has_ended(lease):", "if False:"),),
+        shown=Shown(1, faults="adoption"),
+        standard=False,
         features=True,
     ),
 )
@@ -398,5 +409,53 @@ TESTED = (
         "leftovers-of-a-running-host-are-free",
         "The removal of one host frees what another one was granted after its own removal.",
         Edit(Scopes.of_running, "if segment.claim.owner in running", "if False"),
+    ),
+    caught_by_tests(
+        "S45",
+        "promises-without-claims",
+        "Only the coordinator's own replica is adopted.",
+        Edit(Pledges._view, "to_adopt=tuple(to_adopt)", "to_adopt=()"),
+    ),
+    caught_by_tests(
+        "S45",
+        "claims-beyond-a-promise-are-lost",
+        "A round covers addresses whose claims did not fit into a promise.",
+        Edit(Pledges._view, "until = to_adopt[fitting].at", "pass"),
+    ),
+    caught_by_tests(
+        "S45",
+        "earlier-claim-adopted",
+        "Of two claims of an address, the one that has ended is adopted.",
+        Edit(Adoption.adopt, "without_replaced(taken)", "[taken[number] for number in sorted(taken)]"),
+    ),
+    caught_by_tests(
+        "S45",
+        "released-device-adopted",
+        "An old replica revives a claim that had become a device, and was released.",
+        Edit(Adoption._has_ended, "was_shared or ", ""),
+    ),
+    caught_by_tests(
+        "S45",
+        "adopted-over-a-user",
+        "An old replica replaces a lasting lease.",
+        Edit(Adoption._has_ended, "clashes(lease, self.holders.held(*lease.span))", "False"),
+    ),
+    caught_by_tests(
+        "S45",
+        "restored-claims-adopted",
+        "Claims are adopted although their host is back, and has released them.",
+        Edit(Adoption.copied, "if not self._is_restored(peer, targets)", "if True"),
+    ),
+    caught_by_tests(
+        "S45",
+        "block-of-two-rounds-ends",
+        "A block is adopted only if one round takes all of it.",
+        Edit(Adoption._is_taken, "min(lease.span.end, end)", "lease.span.end"),
+    ),
+    caught_by_tests(
+        "S45",
+        "adopted-leases-not-announced",
+        "Members delete their replicas before they have the adopted leases.",
+        Edit(Outcomes._tell, "if lease.adopted_from", "if False"),
     ),
 )

@@ -167,7 +167,7 @@ def test_a_dead_owners_ranges_are_taken_over_once_every_member_has_answered() ->
     assert solo.peer.possessed() == []
     answered(solo, B)
 
-    assert solo.answers[number] == {"removed": [X], "taken": 16, "without": [], "also": []}
+    assert solo.answers[number] == {"removed": [X], "taken": 16, "without": [], "also": [], "adopted": []}
     assert solo.peer.possessed() == [ALL]
     assert solo.peer.ring is not None
     assert list(solo.peer.ring.segments(*ALL)) == [Segment(*ALL, Claim(1, 2, ME, ME))]
@@ -202,7 +202,7 @@ def test_a_view_too_large_for_one_round_is_taken_over_in_several_whoever_possess
     solo.wait(10_000)
 
     assert len([done for done in solo.stored.rounds.values() if done.done]) == 4
-    assert solo.answers[number] == {"removed": [X], "taken": 2048 * 8, "without": [], "also": []}
+    assert solo.answers[number] == {"removed": [X], "taken": 2048 * 8, "without": [], "also": [], "adopted": []}
 
 
 def test_s4_members_that_only_another_member_knows_must_answer_too() -> None:
@@ -327,7 +327,7 @@ def test_s9_who_removes_the_same_peer_is_content_with_what_the_other_did_and_say
     solo.receive(A, RoundOver(2, True, (X,), (), (entry(ALL, A, A, 2, epoch=2),)))
     solo.wait(5_000)
 
-    assert solo.answers[number] == {"removed": [X], "taken": 0, "without": [], "also": ["a"]}
+    assert solo.answers[number] == {"removed": [X], "taken": 0, "without": [], "also": ["a"], "adopted": []}
 
 
 def test_s9_a_restarted_coordinator_aborts_what_it_had_not_committed() -> None:
