@@ -9,6 +9,7 @@ from support.docker_api import BUILT_IN, NET, hosting
 
 from ringipam.errors import NotReadyError
 from ringipam.model.address import address_text
+from ringipam.model.lease import outlives_host, with_helpers
 from ringipam.runtimes.apiclient import ApiError
 
 
@@ -115,6 +116,20 @@ async def test_an_auxiliary_address_is_leased_again_after_the_data_was_lost(tmp_
 
         assert await host.give() == "10.32.5.4"
         assert "10.32.5.2" in await host.held()
+
+
+async def test_an_auxiliary_address_outlives_its_host_and_that_of_a_container_does_not(tmp_path: Path) -> None:
+    async with hosting(tmp_path) as host:
+        for address in "10.32.5.2", "10.32.5.3":  # Docker asks for both in the same way
+            await host.driver.request_address(NET, address)
+        host.api.networks[1]["IPAM"]["Config"][0]["AuxiliaryAddresses"] = {"nas": "10.32.5.2"}
+
+        await host.look()
+
+        leases = with_helpers(await host.node.leases())
+        assert {lease.id for lease in leases if outlives_host(lease) and lease.role == "endpoint"} == {"10.32.5.2"}
+        await host.driver.release_address(NET, "10.32.5.2")
+        assert "10.32.5.2" not in await host.held()
 
 
 async def test_docker_can_release_an_auxiliary_address_that_was_leased_again_with_ip_range(

@@ -104,15 +104,19 @@ def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_re
 
     def advice(*options: str) -> str:
         command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), old, *options
-        return subprocess.run(command, capture_output=True, text=True, check=True).stderr
+        done = subprocess.run(command, capture_output=True, text=True, check=True)
+        return done.stderr + done.stdout
 
     managed = plan.read_text().replace("managed = false", "")  # the switch stays a device
     plan.write_text(managed + '[pool.lan]\ncidr = "10.34.0.0/24"\nexclude = ["10.34.0.9"]\n')
     h1.cli("apply", str(plan), "--yes")
-    assert "new peer: printer (10.34.0.9). " in advice("--dry-run")
-    (claim,) = [line for line in advice("--off", "--yes").splitlines() if "ringipam claim" in line]
-    h1.cli(*shlex.split(claim)[1:])
-    assert h1.cli("lookup", "printer").strip() == "10.34.0.9/24"
+    assert "these claims stay, as their holders may be elsewhere: printer (10.34.0.9)\n" in advice("--dry-run")
+    said = advice("--off", "--yes")
+    (release,) = [line for line in said.splitlines() if "ringipam release" in line]
+    assert "ringipam claim" not in said
+    assert "in use by printer" in h1.fails("claim", "other", "10.34.0.9/24")[1]
+    h1.cli(*shlex.split(release)[1:])
+    h1.cli("claim", "other", "10.34.0.9/24")
 
 
 def test_a_removal_names_the_user_of_a_former_ring_that_only_its_host_keeps(make_lab: Callable[..., Lab]) -> None:

@@ -125,7 +125,7 @@ def _only_copied(daemon: Client, listed: LeaseList) -> dict[str, str]:
     devices = {text for host in hosts for text in daemon.import_obstacles(devices_of=host)["devices"]}
     theirs = (lease for lease in listed.leases if lease.host in hosts and lease.class_ not in LASTING)
     return {
-        lease.lease: f"is known only from a copy, and ends when {lease.host} is removed:"
+        lease.lease: f"is known only from a copy, and can end when {lease.host} is removed:"
         f" import the file again when {lease.host} is back, or at once after its removal"
         for lease in theirs
         if str(lease.address) not in devices

@@ -44,7 +44,7 @@ def decided(file: Path, text: str, *leases: Lease, **pools: dict) -> Changes:
 def test_a_move_says_that_static_addresses_end_with_a_host_of_the_same_name_too(tmp_path: Path) -> None:
     changes = decided(tmp_path / "file", "id,address,prefix_len,class,host,labels\nprinter,10.35.0.1,24,static,h1,")
 
-    assert "static addresses end when h1 is removed" in changes.notes[-1].text
+    assert "static addresses keep h1 from leaving" in changes.notes[-1].text
 
 
 def test_a_machine_is_not_there_already_if_other_hardware_has_its_lease(tmp_path: Path) -> None:
