@@ -78,7 +78,7 @@ class State:
         self.pools = self.shared.pools
         self.address_names = AddressNames()
         self.ranges = Ranges(settings, stored, self.pools, self.effects, self.shared.may_be_added)
-        self.replicas = Replicas(stored, self.effects)
+        self.replicas = Replicas(stored, self.effects, self.members.gone)
         self.register = Register(stored, self.effects)
         self.possession = Possession(self, stored)
         self.unleased = UnleasedAddresses(settings, self.ranges, self.shared, self.register, self.members, self.effects)

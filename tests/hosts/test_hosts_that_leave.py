@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 from daemons import until
@@ -140,10 +141,30 @@ def test_a_removal_names_the_user_of_a_former_ring_that_only_its_host_keeps(make
     )
 
 
-def test_the_commands_that_a_removal_prints_lease_a_block_and_the_claim_in_it(make_lab: Callable[..., Lab]) -> None:
+def test_a_removal_says_that_claims_end_if_no_host_has_a_copy(make_lab: Callable[..., Lab]) -> None:
     lab = make_lab(2)
     h1, h2 = lab.hosts
-    lab.launch_all("--init", "consensus=2")
+    lab.launch_all("--init", "consensus=2", "--copies", "0")
+    h2.cli("claim", "printer", "10.35.0.9/24")
+
+    command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), "h2", "--dry-run"
+    advice = subprocess.run(command, capture_output=True, text=True, check=True).stderr
+
+    assert "no copy of the leases of h2 was found, so its claims end. If a holder goes on" in advice
+
+
+def test_the_commands_that_a_removal_prints_lease_a_block_and_the_claim_in_it(
+    make_lab: Callable[..., Lab], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """A daemon of release 0.6 adopts nothing."""
+    h1, h2 = make_lab(2).hosts
+    with monkeypatch.context() as patched:
+        patched.syspath_prepend(Path(__file__).parents[1] / "releases")
+        from release import LATEST, Release
+
+        patched.setattr("lab.RINGIPAM", Release(LATEST, tmp_path).program)
+        h1.launch("--init", "consensus=2")
+    h2.launch("--init", "consensus=2", h1.endpoint)
     h2.cli("allocate", "net", "--block", "28", "--subnet", "10.34.0.32/28")
     h2.cli("claim", "router", "10.34.0.33/28")
     h2.cli("claim", "printer", "10.35.0.9/24")
@@ -152,6 +173,7 @@ def test_the_commands_that_a_removal_prints_lease_a_block_and_the_claim_in_it(ma
     until("h2 is missed", lambda: h1.alive() == 0, 30)
     command = *RINGIPAM, "remove-peer", "--socket", str(h1.socket), "h2", "--off", "--yes"
     advice = subprocess.run(command, capture_output=True, text=True, check=True).stderr
+    assert "these claims can end" in advice
 
     program = f'ringipam() {{ {shlex.join(RINGIPAM)} "$@" --socket {h1.socket}; }}'
     script = [program, *(line for line in advice.splitlines() if line.startswith("  "))]

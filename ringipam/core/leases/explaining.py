@@ -186,7 +186,7 @@ class Explaining(Part):
         copied = (
             lease
             for peer in self._replicas.known
-            if not self.members.reachable(peer)
+            if not (self.members.reachable(peer) or self.members.gone(peer))
             for lease in self._replicas.of(peer).values()
             if address in lease.span
         )

@@ -5,7 +5,7 @@ See docs/design/recovery.md, "Replicas".
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from msgspec import convert
 from sortedcontainers import SortedDict
@@ -22,8 +22,9 @@ NO_LEASES = SortedDict()
 
 
 class Replicas:
-    def __init__(self, stored: Stored, effects: Effects) -> None:
+    def __init__(self, stored: Stored, effects: Effects, is_gone: Callable[[str], bool]) -> None:
         self._effects = effects
+        self._is_gone = is_gone
         self.known = dict(stored.replicas)
         """Peer → its replica."""
         self._leases: dict[str, SortedDict] = {}
@@ -40,12 +41,15 @@ class Replicas:
         return self._leases.get(peer, NO_LEASES) if peer in self.known else NO_LEASES
 
     def infos(self) -> tuple[ReplicaInfo, ...]:
-        """What to tell other hosts of the replicas here. A replica that was never whole is left out."""
+        """What to tell other hosts of the replicas here.
+
+        A replica that was never whole is left out. So is that of a departed peer, which is only kept for an adoption.
+        """
         now = self._effects.now
         return tuple(
             ReplicaInfo(peer, replica.machine, replica.commit, len(self.of(peer)), max(0, now - replica.current_ms))
             for peer, replica in self.known.items()
-            if replica.commit
+            if replica.commit and not self._is_gone(peer)
         )
 
     def update(

@@ -196,9 +196,11 @@ def test_a_replica_that_was_changed_before_it_was_compared_is_the_newest_after_a
 def test_a_holder_that_restarts_between_a_change_and_the_comparison_stores_the_commit() -> None:
     stored = Stored()
     effects = SimpleNamespace(change=stored.apply)
-    Replicas(stored, effects).update("p", Replica(1, 5, "b", 0), (lease_of("late", "10.0.0.1"),), (), is_current=False)
+    Replicas(stored, effects, lambda _: False).update(
+        "p", Replica(1, 5, "b", 0), (lease_of("late", "10.0.0.1"),), (), is_current=False
+    )
 
-    Replicas(stored, effects).update("p", Replica(2, 9, "b", 0), (), (), is_current=True)
+    Replicas(stored, effects, lambda _: False).update("p", Replica(2, 9, "b", 0), (), (), is_current=True)
 
     assert stored.replicas["p"].commit == 9
 

@@ -357,6 +357,7 @@ def test_a_host_of_release_0_6_respects_an_adopted_claim() -> None:
         host.start()
     answer(world, "h3", claim("db"))
     world.run_for(5_000)
+    assert not answer(world, "h1", RemovePeers(("h3",), 5_000, dry_run=True))["would_adopt"]
     assert remove(world, "h3") == ["db"]
 
     refusal(world, "h2", claim("db"), InUseError)
