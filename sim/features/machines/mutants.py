@@ -161,7 +161,7 @@ TESTED = (
         "S30",
         "takeover-overtakes-its-leases",
         "A server doubts a confirmed lease, as it has heard only of the takeover that has found it.",
-        Edit(Outcomes._tell, "if outcome.done and", "if False and"),
+        Edit(Outcomes._tell, "if peer in self.shared.dhcp:", "if False:"),
     ),
     caught_by_tests(
         "S30",

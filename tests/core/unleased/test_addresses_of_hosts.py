@@ -19,6 +19,7 @@ from ringipam.model.address import address_text
 from ringipam.model.lease import NAMED, VIA
 from ringipam.model.plan import Group
 from sim.world.cluster import World
+from sim.world.releases import ARCHIVE, released
 
 
 def test_a_host_does_not_give_its_own_address_to_the_request_that_forms_the_ring() -> None:
@@ -102,6 +103,26 @@ def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard
     claim = ClaimAddress(holder, address, 24, 20_000, is_new=holder == "fixed")
     refusal(world, "h3", claim, InUseError)
     refusal(world, "h3", claim, InUseError)
+
+
+def test_a_claim_waits_for_the_first_documents_if_the_owner_runs_release_0_6() -> None:
+    """That owner grants the address at once, and only lets it rest."""
+    core, address = released(ARCHIVE), ip("10.0.0.9")
+    world = World(copies=2, checked=False, released=core, start=False)
+    world.hosts["h1"].core = core
+    for host in world.hosts.values():
+        host.start()
+    leased(answer(world, "h1", Allocate("first", None, 20_000)))
+    world.run_for(5_000)
+    world.crash("h3")
+    answer(world, "h2", LookAround((), (), {address: OWN}, {}))
+    world.run_for(20_000)
+
+    world.restart("h3")
+    for _ in range(8):
+        world.network.drop_next(CompareMembers)
+
+    refusal(world, "h3", ClaimAddress("claimed", address, 24, 40_000), InUseError, limit_ms=41_000)
 
 
 @pytest.mark.parametrize("asker", ["h1", "h2"], ids=["its host", "another host"])
