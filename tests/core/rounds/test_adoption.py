@@ -195,6 +195,7 @@ def test_a_block_and_the_claims_in_it_become_leases_of_the_coordinator() -> None
 
     assert not [address for address in allocate_all(world, "h2", "h1") if ip(address) in BLOCK.range]
     refusal(world, "h1", claim("other", prefix_len=29), InUseError, "in use by router")
+    assert str(answer(world, "h1", Allocate("router", BLOCK, 5_000)).lease.address) != AT
     answer(world, "h1", Release("net", BLOCK.start))
     assert "router" in leases_on(world, "h1")
 
@@ -311,7 +312,7 @@ def test_a_host_that_has_not_heard_of_the_adopted_lease_does_not_get_its_address
     refusal(world, "h2", claim("other"), InUseError, "in use by db")
 
 
-def test_a_new_host_with_the_name_of_the_removed_host_does_not_get_the_address_by_its_id_alone() -> None:
+def test_a_new_host_with_the_name_of_the_removed_host_does_not_mean_the_address_by_its_id_alone() -> None:
     world = world_of(3, 2, checked=False)
     answer(world, "h3", claim("db"))
     remove(world, "h3")
@@ -319,6 +320,8 @@ def test_a_new_host_with_the_name_of_the_removed_host_does_not_get_the_address_b
     lose_disk(world, "h3", run_ms=15_000)
 
     assert str(answer(world, "h3", Allocate("db", parse_cidr("10.0.0.0/26"), 5_000)).lease.address) != AT
+    answer(world, "h3", Release("db"))
+    refusal(world, "h3", Release("db"), NotFoundError, "name its address")
 
 
 def test_an_adopted_claim_keeps_no_host_from_leaving() -> None:
