@@ -122,7 +122,7 @@ def test_a_claim_waits_for_the_first_documents_if_the_owner_runs_release_0_6() -
     for _ in range(8):
         world.network.drop_next(CompareMembers)
 
-    refusal(world, "h3", ClaimAddress("claimed", address, 24, 6_000), RequestTimeoutError, "had another user")
+    refusal(world, "h3", ClaimAddress("claimed", address, 24, 6_000), RequestTimeoutError, "have rested")
 
 
 @pytest.mark.parametrize("asker", ["h1", "h2"], ids=["its host", "another host"])
