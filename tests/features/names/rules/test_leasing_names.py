@@ -72,20 +72,21 @@ def test_both_sides_of_a_partition_lease_until_they_are_refused() -> None:
     assert list(holders(world)) == [f"web-{number:02}" for number in range(2, 20)]
 
 
-def test_the_name_of_a_user_survives_the_removal_of_its_host() -> None:
+def test_a_name_survives_the_removal_of_its_host() -> None:
     world = with_set()
     name, local = (done(world, "h3", lease(holder))["name"] for holder in ("user:db7", "local"))
+    world.run_for(1_000)
     world.hosts["h3"].wanted = False
     world.crash("h3")
     world.run_for(15_000)
 
     done(world, "h1", RemovePeers(("h3",), 30_000, off=True))
 
-    assert holders(world, "h2") == {name: "user:db7"}
+    assert holders(world, "h2") == {name: "user:db7", local: "local"}
     assert done(world, "h2", lease("user:db7"))["name"] == name
     assert isinstance(refused(world, "h1", claim(name, "other")), InUseError)
-    world.run_for(31_000)
-    assert done(world, "h1", claim(local, "other"))["name"] == local
+    assert isinstance(refused(world, "h1", claim(local, "other")), InUseError)
+    assert done(world, "h2", claim(local, "local"))["name"] == local
 
 
 def test_every_lease_in_the_pool_has_its_name_but_no_block() -> None:
