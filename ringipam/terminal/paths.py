@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import socket
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -20,7 +21,7 @@ from ringipam.kernel.pings import answering
 from ringipam.kernel.routes import way_to
 from ringipam.model.address import family_of, parse_address, parse_cidr
 from ringipam.model.config import parse_endpoint
-from ringipam.model.paths import FOREIGN_ADDRESSES, NO_PART
+from ringipam.model.paths import BLOCKED, FOREIGN_ADDRESSES, NO_PART
 from ringipam.terminal.progress import waits_for
 
 WAIT_S = 6.0
@@ -52,8 +53,14 @@ def check_paths(daemon: Client, source: int) -> list[Path]:
         found |= _try(daemon, source, peers)
         peers = {host: address for host, address in peers.items() if found[host].result == "failed"}
         if not peers or time.monotonic() > end_s:
-            return sorted(found.values())
+            return _past_the_firewall(daemon, found.values())
         time.sleep(AGAIN_S)
+
+
+def _past_the_firewall(daemon: Client, paths: Iterable[Path]) -> list[Path]:
+    """The test packets end at the hosts, so only the daemon knows of a rule that drops forwarded ones."""
+    block = next((problem for problem in daemon.routes()["problems"] if problem.startswith(BLOCKED)), "")
+    return sorted(Path(path.host, "failed", block) if block and path.result == "ok" else path for path in paths)
 
 
 def _try(daemon: Client, source: int, peers: dict[str, str]) -> dict[str, Path]:
@@ -117,7 +124,7 @@ def check_handshakes(daemon: Client) -> list[Path]:
         paths = [_path(tunnel["host"], tunnel["problem"], found["problem"]) for tunnel in tunnels]
         is_ready = bool(found["addresses"]) and all(path.result != "failed" for path in paths)
         if is_ready or found["problem"] == wireguard.MISSING or time.monotonic() > end_s:
-            return sorted(paths)
+            return _past_the_firewall(daemon, paths)
         time.sleep(AGAIN_S)
 
 

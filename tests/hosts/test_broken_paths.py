@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
+from functools import partial
 
 import pytest
 from daemons import until
@@ -12,7 +13,7 @@ from lab import RINGIPAM, Host, entering, run
 from reaching import RANGES, connect, lease
 from rulesets import drop_foreign_addresses
 
-from ringipam.model.paths import FOREIGN_ADDRESSES
+from ringipam.model.paths import BLOCKED, FOREIGN_ADDRESSES
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
 
@@ -73,6 +74,42 @@ def test_routes_tests_only_what_is_routed_and_running_and_names_a_cloud(make_lab
 def check(host: Host, *options: str) -> subprocess.CompletedProcess[str]:
     command = [*host.inside, *RINGIPAM, "routes", "--check", "--socket", str(host.socket), *options]
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+
+
+def test_an_administrators_rules_decide_and_one_that_cuts_the_hosts_apart_is_named(make_lab) -> None:
+    lab = make_lab(2, *RANGES)
+    first, second = lab.hosts
+    iptables = partial(run, *first.inside, "iptables", "-w")
+    for host in lab.hosts:
+        run(*host.inside, "sysctl", "-qw", "net.ipv4.ip_forward=1")
+    for command in "-P FORWARD DROP", "-N DOCKER-USER", "-A FORWARD -j DOCKER-USER":
+        iptables(*command.split())
+    lab.launch_all()
+    addresses = lease(first, "db")
+    connect(first, addresses)
+    ping = *entering(connect(second, lease(second, "app"))), "ping", "-c1", "-W0.3", addresses[0]
+
+    def is_reached() -> bool:
+        return " 0% packet loss" in run(*ping, check=False)
+
+    def blocks() -> list[str]:
+        return [warning for warning in first.view("status")["warnings"] if warning.startswith(BLOCKED)]
+
+    until("the policy is overridden", is_reached, 40)
+    iptables("-A", "FORWARD", "-d", addresses[0], "-j", "DROP")
+    until("a rule for one container decides", lambda: not is_reached(), 40)
+    assert not blocks()
+    iptables("-D", "FORWARD", "-d", addresses[0], "-j", "DROP")
+
+    iptables("-A", "DOCKER-USER", "-i", "br0", "!", "-s", "198.51.100.0/24", "-j", "DROP")
+    (warning,) = until("it warns", blocks, 40)
+    assert "`-A DOCKER-USER ! -s 198.51.100.0/24 -i br0 -j DROP`" in warning
+    assert not is_reached()
+    checked = check(first)
+    assert (checked.returncode, warning in checked.stdout) == (1, True)
+
+    iptables("-I", "DOCKER-USER", "-s", RANGES[0], "-j", "RETURN")
+    until("the exception ends the warning", lambda: is_reached() and not blocks(), 40)
 
 
 def test_check_needs_no_container_and_fails_in_a_cloud_and_for_a_silent_host(make_lab) -> None:

@@ -1,4 +1,4 @@
-"""Where our calls are among the rules of iptables: behind policy engines, before Docker, and one at the end."""
+"""Where our calls are among the rules of iptables: behind policy engines and Docker's calls, and one at the end."""
 
 from __future__ import annotations
 
@@ -61,14 +61,14 @@ def rules(tmp_path: Path) -> Iterator[Rules]:
 
 @pytest.mark.parametrize("engine", ENGINES.values(), ids=ENGINES)
 def test_a_call_in_front_moves_behind_a_policy_engine_and_stays_there(rules: Rules, engine: list[str]) -> None:
-    rules.add("-A", [FIRST, *engine, *DOCKER])  # as release 0.3 leaves it
+    rules.add("-A", [FIRST, *engine, *DOCKER])
 
-    assert rules.look() == rules.look() == [*engine, FIRST, *DOCKER]
+    assert rules.look() == rules.look() == [*engine, *DOCKER, FIRST]
 
 
 @pytest.mark.parametrize(("table", "chain"), [("nat", "POSTROUTING"), ("raw", "PREROUTING")])
 def test_an_engine_keeps_the_lead_in_other_tables_but_docker_does_not(rules: Rules, table: str, chain: str) -> None:
-    engine, docker = f"-j cali-{chain}", "-j MASQUERADE" if table == "nat" else "-j DROP"
+    engine, docker = f"-j cali-{chain}", "-j MASQUERADE" if table == "nat" else "-d 10.32.0.2/32 ! -i dk0 -j DROP"
     rules.add("-A", [engine, docker], chain, table)
     assert rules.look(chain, table) == [engine, FIRST, docker]
 
@@ -76,7 +76,7 @@ def test_an_engine_keeps_the_lead_in_other_tables_but_docker_does_not(rules: Rul
     assert rules.look(chain, table) == [FIRST, docker, engine, docker]
 
 
-def test_docker_28_in_front_of_an_engine_is_passed_in_its_own_chain(rules: Rules) -> None:
+def test_docker_28_is_passed_in_its_own_chain(rules: Rules) -> None:
     engine, drop = ENGINES["Cilium"], "! -i dk0 -o dk0 -j DROP"
     rules.add("-A", [*DOCKER, *engine])
     rules.add("-A", ["-o dk0 -j DOCKER"], "DOCKER-FORWARD")
