@@ -99,6 +99,12 @@ def _with_routes(config: Config) -> Config:
             raise RequestError(f"{option} needs the feature {feature}, which this build of ringipam does not have")
     if config.routes != "off" and "routes" in features.FEATURES and may_change_routes():
         return replace(config, routes=config.routes or "direct")
+    if config.tunnels and config.routes == "off":
+        raise RequestError("--tunnels cannot be used with --routes off, as containers' packets would not be encrypted")
+    if config.tunnels:
+        raise RequestError(
+            "--tunnels needs the right to make tunnels: start the daemon as root, or with the capability CAP_NET_ADMIN"
+        )
     if asks_for_routes:
         raise RequestError(
             f"--routes {config.routes} needs the right to change routes: start the daemon as root, or with the"

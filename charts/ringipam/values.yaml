@@ -11,7 +11,7 @@ ipranges: [10.48.0.0/12]
 subnets: []
 
 # Connect the nodes by encrypted tunnels, as clouds need. The nodes need WireGuard in their kernels, and UDP port 6783.
-# This counts when the ring forms. In a ring that exists, also run `ringipam tunnels on`.
+# In a ring that exists, run `ringipam tunnels on` first. Otherwise pods of different nodes are cut off from each other.
 tunnels: false
 
 # Hosts of the ring that are no nodes. The addresses of nodes come from the API server.

@@ -949,9 +949,8 @@ class Config(config.Config):
         :param dhcp: Whole host: `own` to run a DHCP server for machines, or the `dhcp-hostsdir` of a dnsmasq that runs.
         :param routes: Whole host: how containers on other hosts are reached: `direct`, `export` or `off`. Default:
             `direct` if it may change routes.
-        :param tunnels: Whole host: if it founds a ring, containers on different hosts reach each other through
-            encrypted tunnels. A host that joins follows its ring. `open_node` founds such a ring too, but encrypts
-            nothing itself.
+        :param tunnels: Whole host: its containers reach other hosts only through encrypted tunnels, until an operator
+            switches them off. A ring that it founds has tunnels, also with `open_node`, which encrypts nothing itself.
         :param dns: Whole host: serve the names of containers by DNS.
         :param dns_domain: Whole host: the domain of these names.
         :param dns_listen: Whole host: ADDRESS or ADDRESS:PORT of its name server. An address of 169.254.0.0/16 is put

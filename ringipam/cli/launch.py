@@ -150,7 +150,9 @@ def _other_options() -> Iterator[Argument]:
     )
     yield flag("--http-shared-tokens", "clients over TCP must send a token; accept those of `ringipam token add` too")
     yield flag("--audit", "record the requests that could change something (default: only with --http-shared-tokens)")
-    yield flag("--tunnels", "if this host founds a ring: connect the containers of all hosts by encrypted tunnels")
+    yield flag(
+        "--tunnels", "send containers' packets to other hosts only through encrypted tunnels; a new ring gets them"
+    )
     yield flag("--dns", "serve the names of the containers of all hosts by DNS")
     yield flag("--kubernetes-peers", "dial the Nodes that Kubernetes lists; needs --init seed=… or observer")
     yield flag("--kubernetes-remove-deleted", "remove the peers of deleted Nodes: your word that such machines are off")

@@ -27,7 +27,7 @@ class Opening(NamedTuple):
     tunnel: str = ""
     """The interface of the tunnels, if they are on. It is then the only one of `devices`."""
     cards: Sequence[str] = ()
-    """With a tunnel: the interfaces over which it runs. Their packets get no exception."""
+    """With a tunnel, or while the host waits for one: the interfaces to other hosts. Their packets get no exception."""
     networks: Sequence[tuple[Cidr, Cidr]] = ()
     """The sources and destinations inside each network. They also pass between the runtimes of this host."""
 

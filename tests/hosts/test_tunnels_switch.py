@@ -58,9 +58,10 @@ class Ring(NamedTuple):
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ring]:
-    """Two hosts with direct routes. The second has joined with --tunnels, which counts only for a founder."""
+    """Two hosts with direct routes. The second has --tunnels, but an operator has switched them off."""
     with tunnel_lab(tmp_path_factory.mktemp("running"), 2) as lab:
         found_ring(lab.hosts, joining=["--tunnels"])
+        lab.hosts[0].cli("tunnels", "off")
         yield Ring(lab, lab.hosts, list(map(start_container, lab.hosts)))
 
 
@@ -134,6 +135,46 @@ def test_nobody_gets_tunnels_unasked_and_status_says_so(ring: Ring) -> None:
     assert "ringipam_tunnels 0.0" in founder.http("GET", "/metrics")[1]
     assert "tunnel" not in warnings(founder)
     assert "nothing between containers is encrypted: run `ringipam tunnels on`" in warnings(joined)
+
+
+def test_a_host_that_asks_for_tunnels_sends_nothing_until_they_are_on(tmp_path: Path) -> None:
+    with tunnel_lab(tmp_path, 2) as lab:
+        founder, joined = lab.hosts
+        found_ring(lab.hosts, joining=["--tunnels"])
+        receiver, sender = containers = list(map(start_container, lab.hosts))
+        joined.run(f"ip route add default via {founder.address}")
+        joined.run(f"ip -6 route add default via {link_local(founder)} dev br0")
+        until("it knows the other's addresses", lambda: joined.view("routes")["routes"], WAIT_S)
+
+        with recording(joined) as frames:
+            assert not any(arrives(sender.namespace, receiver.namespace, address) for address in receiver.addresses)
+        assert frames.count(SECRET) == 0
+        assert "its containers reach no other host: run `ringipam tunnels on`" in warnings(joined)
+        assert all("this host has --tunnels" in route["problem"] for route in joined.view("routes")["routes"])
+        assert all("h2 has --tunnels" in route["problem"] for route in founder.view("routes")["routes"])
+
+        founder.cli("tunnels", "on")
+        await_device(Ring(lab, lab.hosts, containers), INTERFACE)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "options", "said"),
+    [
+        (("setpriv", "--bounding-set=-net_admin"), (), "--tunnels needs the right to make tunnels"),
+        ((), ("--routes", "off"), "--tunnels cannot be used with --routes off"),
+    ],
+    ids=["without the right", "with --routes off"],
+)
+def test_a_host_that_asks_for_tunnels_and_can_make_none_does_not_start(
+    tmp_path: Path, prefix: Sequence[str], options: Sequence[str], said: str
+) -> None:
+    places = "--data-dir", str(tmp_path / "data"), "--socket", str(tmp_path / "socket")
+    command = ["unshare", "--net", *prefix, *RINGIPAM, "launch", "--iprange", "10.32.0.0/12", "--tunnels", *places]
+
+    refused = subprocess.run([*command, *options], capture_output=True, text=True, check=False, timeout=60)
+
+    assert (refused.returncode != 0, said in refused.stderr) == (True, True), refused.stderr
+    assert not (tmp_path / "data").exists()
 
 
 def test_the_tunnels_stay_off_while_udp_is_blocked(ring: Ring) -> None:

@@ -47,8 +47,8 @@ def direct_next_hop(hop: tuple[int, int] | None, host: str, next_hops: tuple[int
     if next_hops:
         where = f"{host} ({', '.join(map(address_text, next_hops))}) is on no IPv{family} network of this host"
         return NextHop(None, f"{where}: run `ringipam tunnels on`, or see docs/routes.md")
-    why = f"{host} keeps no routes itself, or knows no other host at an address in its own network"
-    return NextHop(None, f"{why}: for hosts in different networks, run `ringipam tunnels on`, or see docs/routes.md")
+    why = f"{host} has --tunnels, keeps no routes itself, or knows no other host at an address in its own network"
+    return NextHop(None, f"{why}: see `ringipam status` there. For tunnels, run `ringipam tunnels on`")
 
 
 class Entries:

@@ -300,6 +300,6 @@ class RouteKeeper:
 
     def _hosts_without_routes(self) -> set[str]:
         """A silent host and a tunnel have warnings of their own, and a daemon on this machine needs no route."""
-        if self._plan.is_alone or self._ring.is_tunnelled:
+        if self._plan.is_alone or self._ring.forbids_plain_packets:
             return set()
         return self._entries.hosts_without_routes(is_exported=self.mode == "export") - self._ring.found.silent

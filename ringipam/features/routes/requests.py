@@ -48,6 +48,8 @@ class WantedTunnels(NamedTuple):
     """Where this host's own addresses may be: ranges, each with a part of it, the best first."""
     is_known: bool = True
     """False until a new host has heard of the switch. It may have lost its disk, and still have a tunnel."""
+    is_withholding: bool = False
+    """Whether this host asks for tunnels that the ring has not got. It then sends no container's packet to others."""
 
 
 class FoundRoutes(Struct, frozen=True, gc=False):

@@ -19,7 +19,7 @@ from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.core.wire.members import Member, Standing
 from ringipam.features.routes.prefixes import Stretch
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner, TunnelHost, WantedTunnels
-from ringipam.features.routes.switch import ATTEMPT, SWITCH, TunnelSwitch, state_of, tunnel_of
+from ringipam.features.routes.switch import ATTEMPT, SWITCH, TunnelSwitch, is_withholding, state_of, tunnel_of
 from ringipam.features.routes.unused import ROUTED, UnusedRanges
 from ringipam.features.routes.view import View, parts_within
 from ringipam.model.address import Cidr, Range, prefixes_of
@@ -250,9 +250,11 @@ class NextHops(Part):
     def _tunnels(self, members: Mapping[str, Member]) -> WantedTunnels:
         """Without the places of this host's addresses, but with all that they depend on apart from the routes."""
         state, switch = state_of(self.shared)
+        withholds = is_withholding(self.settings, self.shared)
         if not switch or not self.possession.cluster or self.members.gone(self.me):
             has_heard = SWITCH in self.shared.documents or self.shared.compared or not self.members.others()
-            return WantedTunnels(is_known=self.members.gone(self.me) or (bool(self.possession.cluster) and has_heard))
+            is_known = self.members.gone(self.me) or (bool(self.possession.cluster) and has_heard)
+            return WantedTunnels(is_known=is_known, is_withholding=withholds)
         others = (members[peer] for peer in self.members.others() if name_of(peer) != self.settings.name)
         best_last = sorted(others, key=lambda member: (self._is_heard(member), member.peer))
         by_name = {name_of(member.peer): member for member in best_last}  # the last member of a name counts
@@ -260,7 +262,7 @@ class NextHops(Part):
             TunnelHost(name, member.peer, member.address, tunnel_of(member), self.members.reachable(member.peer))
             for name, member in sorted(by_name.items())
         )
-        return WantedTunnels(state, switch, hosts, self._places(()))
+        return WantedTunnels(state, switch, hosts, self._places(()), is_withholding=withholds)
 
     def _is_heard(self, member: Member) -> tuple[bool, bool]:
         return self.members.reachable(member.peer), tunnel_of(member) is not None

@@ -6,6 +6,10 @@
 While the tunnels are tried, hosts make their interfaces, and routes stay direct. Each host says in its member record
 with whom it has had no handshake. Only the host that has begun an attempt ends it by itself. An attempt has a document
 of its own, so that a host that ends one late cannot switch off what an operator has switched on meanwhile.
+
+A host with --tunnels *withholds* its containers' packets until the switch is written for the first time: it has no
+direct routes, also while the tunnels are tried, or before it has heard of the switch. `tunnels off` leaves an empty
+document, which tells such a host that an operator wants plain packets.
 """
 
 from __future__ import annotations
@@ -18,7 +22,7 @@ from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
-from ringipam.core.settings import name_of
+from ringipam.core.settings import Settings, name_of
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.core.wire.members import Member, Tunnel
@@ -52,6 +56,11 @@ def state_of(shared: SharedDocuments) -> tuple[TunnelState, int]:
         return "off", 0
     versions = (shared.documents[name][0] for name in (SWITCH, ATTEMPT) if name in shared.documents)
     return state, sum(version.number for version in versions)
+
+
+def is_withholding(settings: Settings, shared: SharedDocuments) -> bool:
+    """Return whether this host asks for tunnels, and no operator has switched them on or off."""
+    return settings.tunnels and settings.routes != "off" and SWITCH not in shared.documents
 
 
 def tunnel_of(member: Member) -> Tunnel | None:
@@ -103,10 +112,16 @@ class TunnelSwitch(Part):
         state, _ = state_of(self.shared)
         is_current = self.shared.compared or not self.members.others()
         if self.settings.tunnels and state == "off" and self.possession.cluster and is_current:
-            yield (
-                "this host has --tunnels, but its ring has no tunnels, so nothing between containers is encrypted: run"
-                " `ringipam tunnels on`, or remove the option"
-            )
+            if is_withholding(self.settings, self.shared):
+                yield (
+                    "this host has --tunnels, but its ring has no tunnels, so its containers reach no other host: run"
+                    " `ringipam tunnels on`"
+                )
+            else:
+                yield (
+                    "this host has --tunnels, but its ring has no tunnels, so nothing between containers is encrypted:"
+                    " run `ringipam tunnels on`, or remove the option"
+                )
         if state == "trying":
             writer = self.shared.documents[ATTEMPT][0].writer
             if not self.members.reachable(writer):
@@ -160,11 +175,11 @@ class TunnelSwitch(Part):
 
     def _write(self, content: str) -> bool:
         """Returns whether the switch said something else. A new version also ends a dispute of two operators."""
-        before = self.shared.rivals(SWITCH) or [""]
+        before = self.shared.rivals(SWITCH)
         changes = {SWITCH: content} if before != [content] else {}
         if changes := changes | ({ATTEMPT: ""} if self.shared.contents.get(ATTEMPT) else {}):
             self.shared.change(changes)
-        return before[0] != content
+        return before[:1] != [content]
 
     def _switch_off(self, request: int) -> None:
         def answer(found: Unconfirmed) -> None:

@@ -28,6 +28,7 @@ from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step, alone_as_root, digest
 from ringipam.features.setup.roles import Role, listed
 from ringipam.features.setup.survey import Survey
+from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr, parse_range
 from ringipam.model.config import (
     DATABASE,
@@ -156,7 +157,8 @@ class _Setup:
             else:
                 status = daemon.status()
                 tested = check_paths(daemon, lease.at)
-        dialogue.warn(text for text in status["warnings"] if text != FOUNDED_ALONE)
+        told_otherwise = {FOUNDED_ALONE, *(path.detail for path in tested)}
+        dialogue.warn(text for text in status["warnings"] if text not in told_otherwise)
         if options.tunnels and not in_tunnels and not any("--tunnels" in text for text in status["warnings"]):
             dialogue.warn([NO_TUNNELS if status["routes"] != "off" else NO_ROUTES])
         paths.tell(dialogue, tested, in_tunnels=in_tunnels)
@@ -228,6 +230,8 @@ class _Setup:
             raise RequestError(
                 f"a daemon runs at {SYSTEM_SOCKET}, without {CONFIG}: stop it first{trial.for_a_daemon()}"
             )
+        if options.tunnels and not may_change_routes():
+            raise RequestError("--tunnels needs the right to make tunnels, and root has no CAP_NET_ADMIN here")
         greetings.listen().close()
         name, kept = self._data()
         peers = _others(options.peers, options.advertise)

@@ -19,6 +19,7 @@ from ringipam.features.setup import service
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import Record, Step
 from ringipam.kernel import wireguard
+from ringipam.kernel.routes import may_change_routes
 from ringipam.model.config import PORT_DEFAULT
 from ringipam.terminal.programs import find_program
 
@@ -41,7 +42,7 @@ def _lacks_wireguard() -> bool:
 
 def are_wanted(dialogue: Dialogue) -> bool:
     """Ask the operator of a first host."""
-    if not dialogue.can_ask or "routes" not in FEATURES:
+    if not dialogue.can_ask or "routes" not in FEATURES or not may_change_routes():
         return False
     if lacks := _lacks_wireguard():
         dialogue.say(f"this host has no WireGuard, so tunnels are not proposed. For tunnels, {INSTALL}")

@@ -52,14 +52,44 @@ def test_a_ring_has_tunnels_only_if_a_founder_asks_for_them() -> None:
     assert states(ring(h1={"tunnels": True}, h2={"tunnels": True}, h3={"tunnels": True})) == {"on"}
 
 
-def test_the_option_in_a_running_ring_changes_nothing_and_warns() -> None:
+def ring_with_a_late_wish() -> World:
+    """h1 gets --tunnels after the ring has formed without them."""
     world = ring()
     world.crash("h1")
     world.hosts["h1"].settings = replace(world.hosts["h1"].settings, tunnels=True)
     world.restart("h1")
     world.run_for(5_000)
+    return world
 
-    assert states(world) == {"off"}
+
+def withholding(world: World) -> list[str]:
+    world.run_for(1_000)
+    return [name for name in world.hosts if answer(world, name, FindRoutes()).tunnels.is_withholding]
+
+
+def test_the_option_in_a_running_ring_withholds_packets_until_the_tunnels_are_on() -> None:
+    world = ring_with_a_late_wish()
+    assert (states(world), withholding(world)) == ({"off"}, ["h1"])
+    assert "its containers reach no other host: run `ringipam tunnels on`" in warnings(world, "h1")
+
+    request = world.ask("h2", ON)
+    assert (states(world), withholding(world)) == ({"trying"}, ["h1"])
+    until(world, lambda: not request.open, 10_000)
+    assert (states(world), withholding(world)) == ({"off"}, ["h1"]), "a failed attempt is nobody's decision"
+
+    accepted(switch_on(world, h1={}, h2={}, h3={}))
+    assert (states(world), withholding(world)) == ({"on"}, [])
+
+
+def test_tunnels_off_allows_plain_packets_also_in_a_ring_that_never_had_tunnels() -> None:
+    world = ring_with_a_late_wish()
+
+    assert [answer(world, "h2", OFF)["changed"] for _ in range(2)] == [True, False]
+    world.crash("h1")
+    world.restart("h1")
+    world.run_for(5_000)
+
+    assert withholding(world) == []
     assert "nothing between containers is encrypted: run `ringipam tunnels on`" in warnings(world, "h1")
 
 

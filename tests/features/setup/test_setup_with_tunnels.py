@@ -106,9 +106,13 @@ def test_a_ring_gets_no_tunnels_unasked_and_a_host_that_expects_them_warns(hosts
     assert "wireguard" not in str(h2.json(*SETUP, h1.address, "--dry-run"))
 
     config = h1.files()[CONFIG]
-    for done in h1.json("setup", "--tunnels"), h2.json(*SETUP, "--tunnels", h1.address):
-        (warning,) = (text for text in done["warnings"] if "is encrypted" in text)
-        assert "`ringipam tunnels on`" in warning
+    (warning,) = (text for text in h1.json("setup", "--tunnels")["warnings"] if "is encrypted" in text)
+    assert "`ringipam tunnels on`" in warning
+    joined = h2.json(*SETUP, "--tunnels", h1.address)
+    assert "its containers reach no other host: run `ringipam tunnels on`" in str(joined["warnings"])
+    assert [(path["result"], "this host has --tunnels" in path["detail"]) for path in joined["paths"]] == [
+        ("failed", True)
+    ]
     assert h1.files()[CONFIG] == config
     assert result(h1.start("tunnels", "--json"))["state"] == "off"
 

@@ -58,7 +58,7 @@ argument_specs:
         type: bool
         default: true
       ringipam_tunnels:
-        description: Give a new ring encrypted tunnels.
+        description: Give the ring encrypted tunnels. A running ring is switched before any host is upgraded or joins.
         type: bool
         default: false
       ringipam_read_docker_api:

@@ -18,6 +18,10 @@
     - /var/lib/ringipam/ringipam.db
   register: ringipam_files
 
+- name: Switch the tunnels on first
+  ansible.builtin.include_tasks: tunnels_first.yml
+  when: ringipam_tunnels | bool and not ringipam_is_new
+
 - name: Copy the package
   ansible.builtin.copy:
     src: "{{ ringipam_package }}"
@@ -52,3 +56,8 @@
         ringipam_arguments: "{{ ringipam_last_options }}"
         ringipam_only_look: false
       when: not (ansible_check_mode and (ringipam_is_new or ringipam_install is changed))
+
+    # No running host of the ring was in the play, as with --limit.
+    - name: Switch the tunnels on
+      ansible.builtin.include_tasks: tunnels_on.yml
+      when: ringipam_tunnels | bool and not ansible_check_mode and not ringipam_setup.tunnels

@@ -1,11 +1,10 @@
 ---
 # Runs `ringipam setup` with ringipam_arguments, and puts its result into ringipam_setup.
-# A wheel's command is in /usr/local/bin, which RHEL's sudo leaves out of PATH.
 - name: "Setup | {{ ringipam_step }}"
   ansible.builtin.command:
     argv: >-
       {{
-        ['/bin/sh', '-c', 'PATH="$PATH:/usr/local/bin"; exec ringipam "$@"', 'sh']
+        ringipam_command
         + ['setup', '--yes', '--json', '--password-file=-']
         + (['--dry-run'] if ringipam_only_look or ansible_check_mode else [])
         + ringipam_options + ringipam_arguments

@@ -8,6 +8,9 @@ ringipam_peers: >-
   {%- endfor -%}
   {{ peers }}
 
+# A wheel's command is in /usr/local/bin, which RHEL's sudo leaves out of PATH.
+ringipam_command: [/bin/sh, -c, 'PATH="$PATH:/usr/local/bin"; exec ringipam "$@"', sh]
+
 ringipam_is_new: "{{ not ringipam_files.results[0].stat.exists }}"
 ringipam_has_data: "{{ ringipam_files.results[1].stat.exists }}"
 
