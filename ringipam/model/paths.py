@@ -2,8 +2,8 @@
 
 FOREIGN_ADDRESSES = "Probably a cloud or a switch drops foreign addresses: run `ringipam tunnels on`"
 """What `setup` and `routes` say if the hosts reach each other, and the packets of containers vanish."""
-BLOCKED = "a firewall rule of this host drops the packets between its containers and those of other hosts"
-"""Begins the daemon's warning. No test without containers meets such a rule, so those tests repeat the warning."""
+BLOCKED = "a firewall rule of this host drops the packets"
+"""How the daemon's warning begins. A test without containers meets no such rule, so it repeats the warning."""
 NO_PART = "it runs with --routes off, and takes no part"
 """Why there is no tunnel to a host that needs none."""
 ADVERTISE = "if a cloud or NAT maps a public address to a host, give that host --advertise with that address"

@@ -33,7 +33,7 @@ async def check_user(sock: trio.socket.SocketType, *, server: bool) -> None:
     if other is None:
         raise PeerError(f"it is no process of this host, and this node has no credentials: {ADVICE}")
     if other.user is None:
-        raise ConnectionAbortedError("no process has taken the connection")
+        raise ConnectionAbortedError(f"it does not take the connection. If it runs as another user, {ADVICE}")
     if other.user not in (own.user, ROOT):
         raise PeerError(f"it is a process of another user ({other.user}), and this node has no credentials: {ADVICE}")
 

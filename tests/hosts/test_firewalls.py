@@ -234,12 +234,17 @@ def test_firewalld_and_the_commands_for_one_that_owns_its_table(site: Site) -> N
         shells = [stack.enter_context(firewalld(host)) for host in site.hosts]
         site.check()
         until("the warning ends", lambda: not second.view("routes")["problems"], PATIENCE_S)
+        target = {site.bridged["h2"]: site.sockets[site.bridged["h2"]]}
+        shells[1](f"firewall-cmd --zone=drop --add-source={site.bridged['h1']}")
+        banned = {"new": stack.enter_context(inside(first.containers[0], partial(opened, "0.0.0.0")))}
+        assert unreached(banned, target), "an administrator's ban decides first"
+        shells[1](f"firewall-cmd --zone=drop --remove-source={site.bridged['h1']}")
+        assert not unreached(banned, target)
         second.stop()
         stack.callback(launch, second)
         routes(second, "--remove")
         assert "ringipam" not in nft(second, "list table inet firewalld")
         run(*second.inside, "ip", "route", "add", site.bridged["h1"], "via", first.address)
-        target = {site.bridged["h2"]: site.sockets[site.bridged["h2"]]}
         sender = {"new": stack.enter_context(inside(first.containers[0], partial(opened, "0.0.0.0")))}
         assert unreached(sender, target)
 

@@ -173,3 +173,19 @@ def test_a_ring_waits_for_all_hosts_and_takes_options_and_upgrades(site: Site) -
         assert {"dns", "page"} <= {*ask(host, "setup --yes")["connected"]}
     until("all are back", lambda: ask(host1, "status")["peers"]["alive"] == 2, 60)
     assert rings(host1, host2, host3) == {ring}
+
+
+def test_a_running_ring_gets_its_tunnels_before_a_host_joins(site: Site) -> None:
+    host1, _, host3, host4 = site.hosts
+    host4.power_off()
+    site.controller.write("site.yml", (site.controller.directory / "site.yml").read_text().partition("  tasks:")[0])
+    site.controller.write("inventory.yml", example("ansible_host").partition("    host3:")[0])
+    site.play()
+    assert ask(host1, "tunnels")["state"] == "off"
+    site.controller.write("inventory.yml", example("ansible_host"))
+
+    output = site.play("-e ringipam_tunnels=true")
+
+    assert output.index("Run `ringipam tunnels on`") < output.index("Configure and start the daemon")
+    assert [tunnel["problem"] for tunnel in ask(host3, "tunnels")["hosts"]] == ["", ""]
+    assert not any(recap(site.play("-e ringipam_tunnels=true"), "changed").values())
