@@ -41,27 +41,30 @@ class Walk(NamedTuple):
     rules_of: RulesOf
     places: Mapping[str, int]
     """Chain → how many rules come before ours."""
+    chain: str
+    """Where the packets begin."""
+    has_drop_policy: bool
 
-    def blocking(self, chain: str, wanted: Opening) -> Iterator[Rule]:
+    def blocking(self, wanted: Opening) -> Iterator[Rule]:
         """Yield the rules that cut all containers of a range off from an interface to other hosts. Raises OSError."""
         local_devices = _local_devices(wanted)
         for whole in wanted.ranges:
             if any(part.range.covers(whole.range) for part in wanted.unrouted):
                 continue
             for device in wanted.devices:
-                yield from self._dropping_all(chain, [Packet(whole, device, local) for local in local_devices])
-                yield from self._dropping_all(chain, [Packet(whole, local, device) for local in local_devices])
+                yield from self._dropping_all([Packet(whole, device, local) for local in local_devices])
+                yield from self._dropping_all([Packet(whole, local, device) for local in local_devices])
 
-    def _dropping_all(self, chain: str, packets: Sequence[Packet]) -> list[Rule]:
+    def _dropping_all(self, packets: Sequence[Packet]) -> list[Rule]:
         found = []
         for packet in packets:
-            rule = self.deciding(chain, packet)
+            rule = self._deciding(self.chain, packet)
             if rule is None or rule.verdict is not Verdict.DROP:
                 return []
             found.append(rule)
         return found
 
-    def deciding(self, chain: str, packet: Packet) -> Rule | None:
+    def _deciding(self, chain: str, packet: Packet) -> Rule | None:
         """Return the rule that drops a packet, `PASSES` if it may pass, or None if it comes back from the chain."""
         rules = self.rules_of(chain)
         for rule in rules[: self.places.get(chain)]:
@@ -71,6 +74,8 @@ class Walk(NamedTuple):
             outcome = self._outcome(rule, packet)
             if outcome is None and rule.verdict is Verdict.JUMP:
                 continue
+            if matches and outcome is None and chain == self.chain and self.has_drop_policy:
+                return rule._replace(verdict=Verdict.DROP)  # it leads past our rules, to the policy
             if matches:
                 return outcome
             if outcome is None or outcome is PASSES:
@@ -79,7 +84,7 @@ class Walk(NamedTuple):
 
     def _outcome(self, rule: Rule, packet: Packet) -> Rule | None:
         if rule.called:
-            inner = self.deciding(rule.called, packet)
+            inner = self._deciding(rule.called, packet)
             is_plain_drop = inner is not None and inner is not PASSES and not inner.conditions
             return rule._replace(verdict=Verdict.DROP) if is_plain_drop and rule.conditions else inner
         if rule.verdict is Verdict.RETURN:

@@ -55,8 +55,13 @@ class Ruleset(NamedTuple):
         if rule.verdict is Verdict.JUMP and not self._drops_the_rest(rule):
             return False
         has_rules = any(inner.conditions or inner.called for inner in self._deciding(rule.called))
-        # There, our rules would open the host's own ports.
-        return has_rules and rule.called not in self._reached_from(self.other_hooks)
+        return has_rules and not self._may_guard_the_host(rule.called)
+
+    def _may_guard_the_host(self, chain: str) -> bool:
+        """There, our rules would open the host's own ports. A named map can lead to any chain."""
+        reached = self._reached_from(self.other_hooks)
+        verdicts = (rule.verdict for name in reached for rule in self.rules_of(name))
+        return chain in reached or Verdict.UNKNOWN in verdicts
 
     def _is_default(self, rule: Rule) -> bool:
         if rule.verdict is Verdict.RETURN:

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 from lab import Host, Lab, run
-from rulesets import nft
+from rulesets import nft, ufw
 
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.namespaces import inside
@@ -152,6 +152,23 @@ def test_the_rule_that_leads_to_a_logged_drop_is_named(host: Host) -> None:
     assert look(host) == ["-A FORWARD -o br0 -j REFUSE"]
 
 
+def test_a_rule_that_leads_past_ours_to_the_policy_is_named(host: Host) -> None:
+    restore(host, "-P FORWARD DROP", f"-A FORWARD -s {RANGE} -j RETURN")
+
+    assert look(host) == [f"-A FORWARD -s {RANGE} -j RETURN"]
+
+
+@pytest.mark.needs("ufw")
+def test_the_rules_of_ufw_decide_first_and_its_default_does_not(host: Host) -> None:
+    with ufw(host) as shell:
+        shell("ufw default reject routed")
+        assert look(host) == []
+        assert chain(host)[2:5] == ["-j ufw-after-forward", OURS, "-j ufw-after-logging-forward"]
+
+        shell("ufw route deny in on br0")
+        assert look(host) == ["-A ufw-user-forward -i br0 -j DROP"]
+
+
 def look_at_nftables(host: Host, opening: Opening = OPENING) -> list[str]:
     admit = partial(inside, host.namespace, partial(nftables.admit, opening))
     found = admit()
@@ -195,6 +212,18 @@ def test_in_nftables_the_default_of_a_called_chain_is_overridden(host: Host) -> 
 
     inside(host.namespace, nftables.withdraw)
     assert "ringipam" not in nft(host, "list ruleset")
+
+
+def test_a_chain_to_which_a_map_may_lead_the_hosts_own_packets_gets_no_rule_of_ours(host: Host) -> None:
+    more = """
+        chain inner { tcp dport 22 accept; drop; }
+        map ways { type ifname : verdict; elements = { "br0" : jump inner }; }
+        chain arriving { type filter hook input priority 0; iifname vmap @ways; }
+    """
+    mine(host, "jump inner", more)
+
+    assert look_at_nftables(host) == []
+    assert (order(host), order(host, "inner")) == (["ours", "jump"], ["tcp", "drop"])
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh"),
     pytest.mark.feature("setup", "routes", "networks", "dns", "page"),
 ]
-WITH_SSH = System("bookworm", ("openssh-server", "python3-apt", "nftables"))
+WITH_SSH = System("bookworm", ("openssh-server", "python3-apt", "nftables", "wireguard-go"))
 PLAYBOOK = example("site.yml$")
 FAILED, UNREACHABLE = 2, 4
 """Exit statuses of `ansible-playbook`."""
