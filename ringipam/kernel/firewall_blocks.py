@@ -117,7 +117,7 @@ def _holds(condition: Condition, packet: Packet) -> bool | None:
             found = "tcp" in values or "6" in values
         case Field.SERVICE:
             found = False
-        case Field.OPAQUE:
+        case _:
             found = None
     return None if found is None else found != condition.is_negated
 

@@ -106,7 +106,7 @@ NFT_VERDICTS = {
 def from_iptables(text: str) -> Rule:
     """Read a rule such as `FORWARD -i eth0 ! -s 10.0.0.0/8 -j DROP`."""
     words = IPTABLES_WORD.findall(text)
-    conditions = []
+    conditions: list[Condition] = []
     for before, option, value in zip(words, words[1:], [*words[2:], ""], strict=False):
         if option in ("-j", "-g"):
             call = Verdict.JUMP if option == "-j" else Verdict.GOTO
