@@ -72,7 +72,7 @@ def test_the_option_in_a_running_ring_withholds_packets_until_the_tunnels_are_on
     assert (states(world), withholding(world)) == ({"off"}, ["h1"])
     assert "its containers reach no other host: run `ringipam tunnels on`" in warnings(world, "h1")
 
-    request = world.ask("h2", ON)
+    request = submit(world, "h2", ON, may_fail=NotReadyError)
     assert (states(world), withholding(world)) == ({"trying"}, ["h1"])
     until(world, lambda: not request.open, 10_000)
     assert (states(world), withholding(world)) == ({"off"}, ["h1"]), "a failed attempt is nobody's decision"
