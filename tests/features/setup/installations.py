@@ -83,9 +83,13 @@ class Installation:
     def shell(self, script: str) -> str:
         return run(*self._inside, "sh", "-ec", script)
 
-    def pretend_systemd(self) -> None:
+    def pretend_systemd(self, *, may_change_routes: bool = False) -> None:
+        script = SYSTEMCTL
+        if may_change_routes:
+            rights = "+net_admin,+net_raw"
+            script = script.replace("--clear-groups", f"--clear-groups --inh-caps {rights} --ambient-caps {rights}")
         (self.root / "run/systemd/system").mkdir(parents=True)
-        (self.root / "mnt/bin/systemctl").write_text(SYSTEMCTL)
+        (self.root / "mnt/bin/systemctl").write_text(script)
         (self.root / "mnt/bin/systemctl").chmod(0o755)
 
     def pretend_programs(self, *names: str) -> None:
@@ -135,7 +139,7 @@ class Installation:
 
 def result(process: subprocess.Popen[str]) -> Any:
     out, error = process.communicate(timeout=120)
-    assert (process.returncode, error) == (0, "")
+    assert (process.returncode, error) == (0, ""), error
     return json.loads(out)
 
 

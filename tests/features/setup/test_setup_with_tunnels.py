@@ -99,7 +99,7 @@ def test_a_joining_host_names_its_closed_udp_port(hosts: Hosts) -> None:
 @pytest.mark.root
 def test_a_ring_gets_no_tunnels_unasked_and_a_host_that_expects_them_warns(hosts: Hosts) -> None:
     h1, h2 = hosts
-    h2.pretend_systemd()
+    h2.pretend_systemd(may_change_routes=True)
 
     assert h1.json(*SETUP)["tunnels"] is False
     assert "tunnels" not in tomllib.loads(h1.files()[CONFIG].decode())
