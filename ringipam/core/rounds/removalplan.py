@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from ringipam.api.cluster import RemovalReport, RemovePeers, TargetReport
 from ringipam.core.leases.listing import Found, Listings
+from ringipam.core.members.greetings import is_oldest
 from ringipam.core.members.naming import matching, only, resolved, spelled
 from ringipam.core.part import Part
 from ringipam.core.rounds.pledges import Pledges
@@ -96,7 +97,7 @@ class RemovalPlans(Part):
         return RemovalReport(
             would_remove=list(targets),
             would_take=owned,
-            would_adopt=not any(member.release.startswith("0.6.") for member in members),
+            would_adopt=not any(is_oldest(member.release) for member in members),
             in_use=self._in_use(targets, found),
             hosts=[self._known_of(peer, found) for peer in targets],
             must_answer=[name_of(peer) for peer in electorate],

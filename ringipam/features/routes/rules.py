@@ -23,7 +23,7 @@ from ringipam.features.routes.switch import ATTEMPT, SWITCH, TunnelSwitch, is_wi
 from ringipam.features.routes.unused import ROUTED, UnusedRanges
 from ringipam.features.routes.view import View, parts_within
 from ringipam.model.address import Cidr, Range, prefixes_of
-from ringipam.model.lease import CONTAINER, GROUP, is_gateway_id
+from ringipam.model.lease import BLOCK, CONTAINER, GROUP, is_gateway_id
 from ringipam.model.networks import DOCUMENTS
 from ringipam.model.preference import ADDED
 
@@ -75,7 +75,7 @@ class NextHops(Part):
         self._foreign: frozenset[int] = frozenset()
         """Addresses of hosts, and of those that this host talks to outside the cluster."""
         self._shared_networks: tuple[Cidr, ...] = ()
-        self._claimed: set[int] = set()
+        self._claimed: list[Range] = []
         self._claimed_for: object = None
         """What `_claimed` was computed from."""
 
@@ -145,7 +145,7 @@ class NextHops(Part):
 
     def _publish(self, hops: tuple[int, ...]) -> None:
         """Tell all hosts where to send packets for this host's containers, also for those at addresses of others."""
-        excluded = to_ranges(sorted(self._leased_and_excluded()))
+        excluded = self._leased_and_excluded()
         # A user or machine of another ring is not behind this host, which only keeps its lease.
         kept = {lease.span for lease in self.leases.lasting.values()}
         carried = (piece for piece in self._disputes.strays if piece not in kept)
@@ -153,7 +153,7 @@ class NextHops(Part):
         if (hops, strays) != (self.members.me.next_hops, self.members.me.strays):
             self.members.spread((), (self.members.publish(next_hops=hops, strays=strays),), self.me)
 
-    def _leased_and_excluded(self) -> set[int]:
+    def _leased_and_excluded(self) -> list[Range]:
         """Return the addresses of holders here that are excluded, retired or among devices. Others have no route."""
         excluded = list(self.ranges.excluded)
         devices = self._of_devices()
@@ -162,12 +162,14 @@ class NextHops(Part):
         at = excluded, self.pools.all, retired, self._shared_networks, len(self.leases), newest
         if at != self._claimed_for:
             leased = self.leases.addresses() if excluded else ()
-            self._claimed = {address for address in leased if address in self.ranges.excluded}
-            earlier = (lease for span in devices for lease in self.holders.leases_within(*span))
-            self._claimed.update(lease.at for lease in earlier if lease.class_ == CONTAINER)
-            self._claimed.update(lease.at for span in retired for lease in self.holders.leases_within(*span))
+            single = {address for address in leased if address in self.ranges.excluded}
+            earlier = [lease for span in devices for lease in self.holders.leases_within(*span)]
+            single.update(lease.at for lease in earlier if lease.class_ == CONTAINER)
+            single.update(lease.at for span in retired for lease in self.holders.leases_within(*span))
             claimed = (lease for span in self._kept_clear() for lease in self.holders.leases_within(*span))
-            self._claimed.update(lease.at for lease in claimed if not is_gateway_id(lease.id))
+            single.update(lease.at for lease in claimed if not is_gateway_id(lease.id))
+            blocks = (lease.span for lease in earlier if lease.class_ == BLOCK)  # their containers may have no leases
+            self._claimed = [*to_ranges(sorted(single)), *blocks]
             self._claimed_for = at
         return self._claimed
 

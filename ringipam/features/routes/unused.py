@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from ringipam.core.members.greetings import is_oldest
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.errors import RequestError
@@ -16,8 +17,6 @@ from ringipam.model.address import Cidr
 ROUTED = "routed/"
 CHECK_MS = 5_000
 """How often a host looks for leases if nobody asks it for routes."""
-WITHOUT_DOCUMENT = "0.6"
-"""Hosts of this release route every range, and do not say which ones they use."""
 
 
 class UnusedRanges(Part):
@@ -28,8 +27,8 @@ class UnusedRanges(Part):
         """The ranges that get no routes yet."""
         unused = self._unannounced()
         releases = (member.release for member in self.members.all() if not member.standing.gone)
-        if unused and any(release.startswith(WITHOUT_DOCUMENT) for release in releases):
-            return []
+        if unused and any(map(is_oldest, releases)):
+            return []  # such a host routes every range, and does not say which ones it uses
         return unused
 
     def note_leases(self) -> None:

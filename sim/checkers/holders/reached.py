@@ -8,7 +8,7 @@ from ringipam.core.events import Asked, Reply
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
 from ringipam.features.routes.requests import FindRoutes
-from ringipam.model.lease import CONTAINER
+from ringipam.model.lease import BLOCK, CONTAINER
 from ringipam.model.plan import read_documents
 from sim.checkers.base import Checker
 
@@ -36,7 +36,7 @@ class RoutesLeadToTheContainers(Checker):
         """A pool of devices has no routes. The daemon of a host tells the others of its containers there."""
         if not isinstance(host.peer, Peer):
             return
-        containers = (lease for lease in host.peer.leases.values() if lease.class_ == CONTAINER)
+        containers = (lease for lease in host.peer.leases.values() if lease.class_ in (CONTAINER, BLOCK))
         for lease in [lease for lease in containers if _is_among_devices(host, lease.at)]:
             host.peer.step(Asked(0, FindRoutes(())), host.clock.now(self.world.loop.now))
             if not any(lease.at in stray for stray in host.peer.state.members.me.strays):

@@ -358,6 +358,12 @@ TESTED = (
     ),
     caught_by_tests(
         "S13",
+        "clone-outwaits-its-original",
+        "A clone goes on once its running original is cut off.",
+        Edit(Links.greeted, "self._unmask(link, hello)", "pass"),
+    ),
+    caught_by_tests(
+        "S13",
         "clone-keeps-its-link",
         "An original that is back counts as a duplicate of its clone, which issues nothing.",
         Edit(Links._admit, "if existing.has_moved and", "if False and"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ringipam.core.unleased.addresses import UnleasedAddresses
 from ringipam.core.unleased.gateways import Gateways
 from ringipam.core.unleased.probes import ProbeExchange
+from ringipam.core.unleased.routers import Routers
 from sim.mutants.mutant import Edit, Mutant, caught_by_tests, one_user
 
 MUTANTS = (
@@ -47,13 +48,13 @@ TESTED = (
         "S37",
         "named-router-is-issued",
         "A host issues the gateway that its CNI network names.",
-        Edit(UnleasedAddresses._update_needed, ", *self.routers}", "}"),
+        Edit(UnleasedAddresses._update_needed, "in self.routers.items()}", "in ()}"),
     ),
     caught_by_tests(
         "S37",
         "named-router-is-not-reported",
         "Other hosts do not learn of the gateway that a CNI network names.",
-        Edit(ProbeExchange._look, " | self.unleased.routers", ""),
+        Edit(Routers._read, "if version.name.startswith(ROUTER):", "if version.writer == self.me:"),
     ),
     caught_by_tests(
         "S37",

@@ -185,6 +185,24 @@ def test_a_clone_issues_nothing_and_its_original_goes_on(calls_original: bool) -
     answer(world, "h1", Allocate("next", None, 1_000))
 
 
+@pytest.mark.parametrize("hosts", [2, 3])
+def test_a_clone_does_not_go_on_when_its_idle_original_is_cut_off(hosts: int) -> None:
+    world = ring(hosts)
+    clone = world.copy_host(world.hosts["h1"], "clone")
+    clone.settings = replace(clone.settings, hardware=("b",))
+    world.cut("clone", "h1")
+    clone.start()
+    world.run_for(20_000)
+
+    cut_off(world, "h1")
+    world.run_for(40_000)
+
+    refusal(world, "clone", Allocate("new", None, 1_000), FencedError, "it is a clone")
+    world.network.mend_all()
+    world.run_for(30_000)
+    answer(world, "h1", Allocate("next", None, 1_000))
+
+
 def test_a_clone_does_not_stop_an_original_that_was_off_for_a_while() -> None:
     world = ring()
     cloned(world)

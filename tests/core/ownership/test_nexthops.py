@@ -7,9 +7,10 @@ from support.peers import B, C
 from support.solo import Solo, ip
 from support.two_rings import give_up, two_rings
 from support.verbs import answer
+from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, ClaimAddress
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.members import Health, Member, Standing
@@ -204,3 +205,16 @@ def test_a_claim_in_the_exclude_of_a_pool_is_a_container_unless_the_pool_is_the_
 
     assert unrouted() == ["10.0.1.8/32"]
     assert unrouted("10.0.1.0/24") == ["10.0.1.0/24"]
+
+
+def test_a_block_keeps_its_route_when_a_pool_of_devices_covers_it() -> None:
+    world = world_of(2, checked=False)
+    block = answer(world, "h2", AllocateBlock("pods", 29, None, 5_000)).lease.block
+    answer(world, "h1", Apply(Plan({"devices": Pool("10.0.0.0/24", managed=False)})))
+    world.run_for(3_000)
+
+    answer(world, "h2", FindRoutes((ip("192.168.0.2"),)))
+    world.run_for(3_000)
+
+    found = answer(world, "h1", FindRoutes((ip("192.168.0.1"),)))
+    assert [(other.prefix, other.host) for other in found.others] == [(block, "h2")]

@@ -7,14 +7,12 @@ from support.solo import ip
 from support.verbs import answer, restart
 from support.worlds import world_of
 
-from ringipam.api.host import LookAround, NoteRouter
-from ringipam.api.leases import ClaimAddress, Release
-from ringipam.core.unleased import routers
-from ringipam.core.unleased.addresses import HOUR_MS
-from ringipam.model.address import parse_cidr
+from ringipam.api.cluster import RemovePeers
+from ringipam.api.host import NoteRouter
+from ringipam.api.leases import ClaimAddress
 
 RANGE, ROUTER = "10.0.0.0/28", "10.0.0.5"
-NAMED = NoteRouter(ip(ROUTER), parse_cidr(RANGE))
+NAMED = NoteRouter(ip(ROUTER))
 
 
 def test_a_router_is_not_issued_also_after_a_restart_but_can_be_claimed() -> None:
@@ -31,22 +29,17 @@ def test_a_router_is_not_issued_also_after_a_restart_but_can_be_claimed() -> Non
 def test_other_hosts_do_not_issue_a_router() -> None:
     world = world_of(2, address_range=RANGE, checked=False)
     answer(world, "h2", NAMED)
-    answer(world, "h2", LookAround((), (), {}, {}))
     world.run_for(1_000)
 
     assert ROUTER not in allocate_all(world, "h1")
 
 
-def test_a_router_is_forgotten_some_time_after_the_last_lease_of_its_subnet(monkeypatch) -> None:
-    monkeypatch.setattr(routers, "HOUR_MS", HOUR_MS // 3_600)
-    monkeypatch.setattr(routers, "HAD_MS", 5_000)
-    world = world_of(1, address_range=RANGE, checked=False)
-    unleased = world.hosts["h1"].peer.state.unleased
-    answer(world, "h1", NAMED)
-    world.run_for(10_000)
-    answer(world, "h1", Release("first"))
-    world.run_for(3_000)
-    assert unleased.routers
+def test_a_router_outlives_the_host_that_has_named_it() -> None:
+    world = world_of(3, address_range=RANGE, checked=False)
+    answer(world, "h3", NAMED)
+    world.run_for(1_000)
+    world.orders.kill(world.hosts["h3"])
+    answer(world, "h1", RemovePeers(("h3",), off=True, timeout_ms=20_000), 21_000)
+    world.run_for(35_000)
 
-    world.run_for(4_000)
-    assert ROUTER in allocate_all(world, "h1")
+    assert ROUTER not in allocate_all(world, "h1")

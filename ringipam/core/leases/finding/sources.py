@@ -110,7 +110,8 @@ class SourceChooser(Part):
         Otherwise a free address there on this host would win against asking other hosts for the first range.
         """
         held = *self.ranges.last, *self.ranges.later
-        count = next((index for index, source in enumerate(sources.current) if index and source.subnet in held), 0)
+        after_the_first = enumerate(sources.current[1:], start=1)
+        count = next((index for index, source in after_the_first if source.subnet in held), 0)
         if any(map(self.is_open, sources.current[:count])):
             sources.current, sources.held_back = sources.current[:count], sources.current[count:]
 
