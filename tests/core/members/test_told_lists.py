@@ -1,10 +1,11 @@
 """The lists that hosts tell each other in shared documents."""
 
+from support.verbs import answer, refusal, restart, until
+from support.worlds import world_of
+
 from ringipam.core.members.told import Tell, told, told_version
 from ringipam.errors import NotReadyError
 from sim.world.cluster import World
-from support.verbs import answer, refusal, restart, until
-from support.worlds import world_of
 
 
 def heard(world: World, host: str) -> list[str]:
