@@ -376,12 +376,13 @@ class BlockingMethods:
         tap: bool = False,
         interface: str = "eth0",
         resolv_conf: str | PathLike[str] | None = None,
+        reach: Literal["network", "outside", "hosts"] = "outside",
     ) -> Guest:
         """Give a guest an interface with the addresses of its leases, and connect it to the cluster and the outside.
 
         Say where the guest is with one of `netns`, `pid`, `fd` and `tap`. The caller needs root, and must run in the
-        host's network namespace. A repeated call keeps the link, and adds what is missing. `release` and `reconcile`
-        remove the link.
+        host's network namespace. A repeated call keeps the link, adds what is missing, and sets `reach` anew. `release`
+        and `reconcile` remove the link.
 
         Raises NotFoundError if a lease or the namespace is gone, and InUseError if a lease serves another guest or the
         guest has such an interface already. A call that is refused leaves no new link.
@@ -397,7 +398,9 @@ class BlockingMethods:
         :param fd: An open descriptor of that namespace.
         :param tap: Create a tap for a virtual machine, which configures itself with the result.
         :param interface: The name of the interface in the guest.
-        :param resolv_conf: Write the guest's name servers into this file. The path must have no symbolic link."""
+        :param resolv_conf: Write the guest's name servers into this file. The path must have no symbolic link.
+        :param reach: `network`: only containers and their names. `outside`: also the outside, with the LAN. `hosts`:
+            also the services of the hosts, and those of their cloud."""
 
     def disconnect_guest(self, lease: Lease | Sequence[Lease]) -> None:
         """Remove the link of a guest, with all its addresses. The leases stay. It does nothing if there is no link.

@@ -51,6 +51,10 @@ class Routing(NamedTuple):
     is_tunnelled: bool = False
 
 
+def _nobody_is_offline(address: int) -> bool:
+    return False
+
+
 class Host:
     """A running node and the network of its host. Features meet here, as they do not import each other."""
 
@@ -85,6 +89,8 @@ class Host:
         self.on_routing: list[Callable[[], None]] = []
         """Called after each change of `routing`."""
         self.dns: Resolver | None = None
+        self.is_offline: Callable[[int], bool] = _nobody_is_offline
+        """Whether an address belongs to a guest that may not reach the outside."""
         self.tunnel_mtu: Callable[[], Awaitable[int | None]] | None = None
         """Returns None unless the packets of containers go through tunnels."""
         self.follow_containers: Callable[[Callable[[Mapping[int, Endpoint]], None]], Awaitable[None]]

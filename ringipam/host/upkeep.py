@@ -13,6 +13,7 @@ from msgspec import convert
 from ringipam.api.cluster import ShowPlan
 from ringipam.api.request import Request
 from ringipam.errors import RingIpamError
+from ringipam.kernel.netlink import Changes
 from ringipam.log import get_logger
 from ringipam.model.plan import TABLES, Plan
 from ringipam.server.routes import Asker
@@ -35,6 +36,12 @@ async def running(*tasks: Callable[[], Awaitable[None]]) -> AsyncIterator[trio.N
             nursery.start_soon(task)
         yield nursery
         nursery.cancel_scope.cancel()
+
+
+async def next_change(changes: Changes) -> None:
+    """Wait for a change that counts, and take it."""
+    while not changes.any():
+        await trio.lowlevel.wait_readable(changes)
 
 
 @contextmanager

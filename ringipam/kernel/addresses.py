@@ -133,6 +133,18 @@ class NewAddresses(Changes):
         return [_read(entry) for data in received for kind, _, entry in messages(data) if kind == NEW_ADDRESS]
 
 
+class WideAddressChanges(Changes):
+    """Notices the changes of addresses that are valid beyond their link. Each guest brings link-local ones."""
+
+    def __init__(self) -> None:
+        super().__init__(ADDRESSES)
+
+    def any(self) -> bool:
+        if (received := self._receive()) is None:
+            return True
+        return any(HEAD.unpack_from(entry)[3] != OF_THE_LINK for data in received for _, _, entry in messages(data))
+
+
 def addresses(netlink: Netlink) -> list[Interface]:
     """Return all addresses of this host that are ready for use, without temporary ones (RFC 8981) and tagged ones."""
     unwanted = TEMPORARY | DEPRECATED | TENTATIVE

@@ -1,4 +1,4 @@
-"""The benchmark of guests measures both ways."""
+"""The benchmark of guests measures the library, CNI and another commit."""
 
 import json
 import subprocess
@@ -13,10 +13,23 @@ ROOT = Path(__file__).parents[2]
 @pytest.mark.root
 @pytest.mark.feature("guests", "routes")
 @pytest.mark.needs("nft", "iptables", "cni:ptp", "cni:portmap")
-def test_both_ways_are_measured_and_no_link_is_left():
-    command = [sys.executable, "-m", "benchmarks.features.guests", "--guests", "2", "--json"]
+def test_all_ways_are_measured_and_no_link_is_left():
+    command = [sys.executable, "-m", "benchmarks.features.guests", "--guests", "2", "--against", "HEAD", "--json"]
 
     found = json.loads(subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True, timeout=120).stdout)
 
-    assert list(found["p50_ms"]) == ["allocate and connect_guest", "CNI ADD"]
+    assert list(found["p50_ms"]) == ["allocate and connect_guest", "CNI ADD", "HEAD"]
     assert (found["plugins"][0], found["links_left"]) == ("ptp", 0)
+
+
+@pytest.mark.root
+@pytest.mark.feature("guests", "routes")
+@pytest.mark.needs("nft")
+def test_the_benchmark_of_sweeps_leaves_no_guest_with_connections():
+    sizes = "--connections", "1000", "--releases", "2", "--seconds", "1"
+    command = [sys.executable, "-m", "benchmarks.sweeps", *sizes, "--json"]
+
+    found = json.loads(subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True, timeout=120).stdout)
+
+    assert found["guests_with_connections"] == {"before": 2, "after": 0}
+    assert found["tracked"] >= 1000

@@ -1,6 +1,6 @@
 """Addresses that rest after use, each until its own time. Times are in milliseconds, and come from the caller.
 
-During the rest, ARP, conntrack and DNS entries of the last holder can expire (docs/design/leases.md, "Leases").
+During the rest, ARP and DNS entries of the last holder can expire (docs/design/leases.md, "Leases").
 """
 
 from __future__ import annotations

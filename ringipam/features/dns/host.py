@@ -47,7 +47,7 @@ async def _serving(host: Host) -> AsyncIterator[None]:
     domain, (address, port) = config.domain, config.dns_endpoint
     with listening(address, port, host.table, is_service=host.is_service) as (udp, tcp):
         docker = DockerWatch(host)
-        askers = Askers(config, host.table, docker)
+        askers = Askers(config, host.table, docker, lambda address: host.is_offline(address))
         host.asker = precedence = Precedence(host.asker)
         server = Server(domain, askers, precedence, lambda: node.ranges)
         request = ServeNames(

@@ -7,8 +7,8 @@ user's or machine's lease on another host, and leases that `leave` or `rejoin` d
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
@@ -34,9 +34,11 @@ RETRY_S = 5.0
 class GuestsAsker:
     """Stands in front of the node."""
 
-    def __init__(self, asker: Asker, node: Node) -> None:
+    def __init__(self, asker: Asker, node: Node, on_ended: Callable[[Lease], None]) -> None:
         self._asker = asker
         self._node = node
+        self._on_ended = on_ended
+        """Gets the leases whose end the node does not report, once their links are gone."""
         self.has_guests = False
         self._releases: dict[trio.Event, str | None] = {}
         """Those that have begun, each with its holder. Others have None."""
@@ -44,13 +46,11 @@ class GuestsAsker:
         """The leases of users and machines that have a link here, by number."""
         self._has_lasting = trio.Event()
 
-    def find_guests(self) -> None:
-        """Learn from the kernel which guests the last run has left."""
-        with suppress(OSError), Netlink() as netlink:  # a sandbox may forbid netlink
-            numbers = guests.links_by_lease(netlink)
-            self.has_guests = bool(numbers)
-            if numbers:
-                self.note_admitted(lease for lease in self._lasting_leases() if lease.number in numbers)
+    def note_linked(self, numbers: Collection[str]) -> None:
+        """Take the numbers of the leases whose guests the last run has left."""
+        self.has_guests = bool(numbers)
+        if numbers:
+            self.note_admitted(lease for lease in self._lasting_leases() if lease.number in numbers)
 
     def _lasting_leases(self) -> list[Lease]:
         found: list[Lease] = []
@@ -81,6 +81,7 @@ class GuestsAsker:
                 continue
             for lease in ended:
                 del self._lasting[lease.number]
+                self._on_ended(lease)
             await watch.wait()
 
     def ask(self, verb: Verb) -> Coroutine[Any, Any, Answer]:
@@ -117,7 +118,10 @@ class GuestsAsker:
             finally:
                 with trio.CancelScope(shield=True):
                     left = {lease.at for lease in (await answer_to(self._node, Leases())).leases}
-                    await _disconnect([lease for lease in before if lease.at not in left])
+                    dropped = [lease for lease in before if lease.at not in left]
+                    await _disconnect(dropped)
+                    for lease in dropped:
+                        self._on_ended(lease)
 
     @contextmanager
     def _releasing(self, holder: str | None) -> Iterator[None]:

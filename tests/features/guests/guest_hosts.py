@@ -1,6 +1,7 @@
 """Hosts in network namespaces whose guests a test connects, and programs that run there."""
 
 import os
+import socket
 import subprocess
 import sys
 import textwrap
@@ -39,11 +40,11 @@ class GuestHost(Host):
         self.containers.append(name)
         return name
 
-    def start_guest(self, holder, **request):
+    def start_guest(self, holder, reach="outside", **request):
         """Return the lease and the namespace of a new guest."""
         lease = self.client.allocate(holder, **request)
         namespace = self.new_namespace()
-        self.client.connect_guest(lease, netns=namespace)
+        self.client.connect_guest(lease, netns=namespace, reach=reach)
         return lease, namespace
 
     def links(self):
@@ -93,6 +94,15 @@ def interfaces(namespace):
 def reaches(namespace, address, *options):
     command = [*entering(namespace), "ping", "-c1", "-W1", *options, str(address)]
     return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+def udp_in(namespace, address, port=0):
+    """Return a socket of that namespace."""
+    family = socket.AF_INET6 if ":" in str(address) else socket.AF_INET
+    opened = inside(namespace, lambda: socket.socket(family, socket.SOCK_DGRAM))
+    opened.settimeout(20)
+    opened.bind((str(address), port))
+    return opened
 
 
 def end(pid):

@@ -72,7 +72,8 @@ def test_guests_of_both_families_reach_each_other_between_hosts_and_reach_the_ou
     assert (guest.gateways, guest.mtu) == (["169.254.1.1", "fe80::1"], 1500)
     assert (guest.name_servers, guest.search_domain) == (["169.254.53.53"], "ringipam.internal")
     assert host.links() == [guest.host_interface] == [f"vethr{web[0].number[-10:]}"]
-    for address in (db[0].address, db[1].address, outside.address, "fd77::2"):
+    outside.sh("ip address replace fd77::3/64 dev br0 nodad")
+    for address in (db[0].address, db[1].address, outside.address, "fd77::3"):
         until(f"the guest reaches {address}", lambda address=address: reaches(namespace, address))
     assert reaches(host.namespace, web[0].address)
     assert warnings(host) == warnings(other) == ""
@@ -312,6 +313,8 @@ def test_places_where_no_guest_can_be_are_refused_without_a_link(host, tmp_path)
         (lease, {"netns": host.namespace}, RequestError, "the host's own"),
         (lease, {"netns": taken, "interface": "a/b"}, RequestError, "a name such as eth0"),
         (lease, {"netns": taken, "tap": True}, RequestError, "exactly one of"),
+        (lease, {"tap": True, "reach": "all"}, RequestError, "reach is network, outside or hosts: not 'all'"),
+        (lease, {"tap": True, "reach": None}, ArgumentTypeError, "reach"),
         (lease, {}, RequestError, "exactly one of"),
     ]
 

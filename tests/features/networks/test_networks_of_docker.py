@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Iterator
 from itertools import permutations
@@ -136,3 +137,22 @@ def test_a_network_can_be_removed_right_after_its_network_of_docker(hosts: Pair)
 
     h2.docker("network", "rm", "brief")
     assert "removed the network brief" in ringipam(h1, "network", "remove", "brief")
+
+
+def test_the_masqueraded_connections_of_a_container_are_gone_when_its_address_is_used_again(hosts: Pair) -> None:
+    """Docker 20.10 leaves them, so the daemon deletes them."""
+    h1, h2 = hosts
+    h1.network("brief", "--subnet", "10.32.77.0/24")
+    box = start(h1, "brief", "brief")
+    program = "from ringipam.kernel.conntrack import *; from ringipam.model.address import address_text"
+    program += "; print(*map(address_text, tracked_addresses(4, bool)))"
+    outside = "198.51.100.1"
+    h2.enter("ip", "address", "add", outside, "dev", "lo")
+    h1.enter("ip", "route", "add", outside, "via", box_of(h2).address)
+    run(*box.inside, "bash", "-c", f"echo > /dev/udp/{outside}/4000")
+    assert box.address in h1.enter(sys.executable, "-c", program).split()
+
+    h1.docker("rm", "--force", "brief")
+    assert start(h1, "next", "brief", options=("--ip", box.address)).address == box.address
+
+    assert outside not in h1.enter(sys.executable, "-c", program).split()

@@ -1,0 +1,157 @@
+"""Keeps the table of the guests' rules. It observes the ring and the host, and table.py says what follows from that."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import ExitStack, suppress
+from math import inf
+
+import trio
+
+from ringipam.core.peer import Peer
+from ringipam.errors import NotReadyError
+from ringipam.features.guests.forwarding import Forwarding
+from ringipam.features.guests.table import TablePlan
+from ringipam.host import Host, Routing
+from ringipam.host.addresses import addresses_of_hosts, version_of_hosts
+from ringipam.host.upkeep import Problems, next_change, running
+from ringipam.kernel import guests, links, nftables
+from ringipam.kernel.addresses import WideAddressChanges
+from ringipam.kernel.netlink import Changes
+from ringipam.kernel.own_table import OwnTable
+from ringipam.kernel.workers import in_worker
+from ringipam.model.address import parse_address
+from ringipam.model.config import parse_endpoint
+
+PAUSE_S, RETRY_S = 0.1, 5.0
+"""The least time between two looks at the table, and the time after a failure."""
+START_S = 1.0
+"""How long the first table waits for what the routes know."""
+
+
+class Observer:
+    """Makes the plan of the table. Every guest asks, so the plan is the same object until one of its inputs changes."""
+
+    def __init__(self, host: Host, forwarding: Forwarding) -> None:
+        self._host = host
+        self._forwarding = forwarding
+        self._bridges: list[str] = []
+        self._plan: TablePlan | None = None
+        self._planned_for: object = None
+
+    def plan(self) -> TablePlan:
+        """While the disk fails, the last plan stays. Raises OSError if there is none."""
+        self._host.node.may_hold(self._update)
+        if self._plan is None:
+            raise OSError("its disk fails")
+        return self._plan
+
+    def _update(self, peer: Peer) -> bool:
+        host = self._host
+        routing = host.routing or Routing()
+        inputs = peer.state, version_of_hosts(peer), host.node.ranges, routing, self._bridges, self._forwarding.cards
+        if inputs != self._planned_for:
+            self._planned_for = inputs
+            self._plan = TablePlan(
+                ranges=host.node.ranges,
+                unrouted=routing.unrouted,
+                hosts=addresses_of_hosts(peer, routing),
+                own_server=parse_address(host.dns.address) if host.dns else None,
+                name_servers=[parse_address(text) for pool in peer.shared.plan.pool.values() for text in pool.dns],
+                bridges=self._bridges,
+                cards=self._forwarding.cards,
+                is_alone=not peer.state.members.others(),
+            )
+        return True
+
+    def look_at_bridges(self) -> bool:
+        """Returns whether the bridges of container engines have changed."""
+        before = self._bridges
+        with suppress(OSError):  # a shortage
+            names = (link.name for link in guests.all_links(self._host.table.netlink, "bridge"))
+            self._bridges = sorted(filter(links.OF_ENGINES.fullmatch, names))
+        return self._bridges != before
+
+
+class TableKeeper:
+    """Writes the table for the first guest, and again when its plan changes or another program removes it."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._forwarding = Forwarding(host.config.data_dir)
+        self._observer = Observer(host, self._forwarding)
+        self._table = OwnTable(f"{nftables.MARK}{parse_endpoint(host.config.listen_on)[1]}-guests")
+        self._written: TablePlan | None = None
+        self._writing = trio.Lock()
+        self._started_s = trio.current_time()
+        self._problems = Problems()
+        host.warn_by(lambda: list(self._problems.values()))
+        self.is_wanted = trio.Event()
+
+    @property
+    def has_switched_forwarding_on(self) -> bool:
+        return bool(self._forwarding.cards)
+
+    async def ensure(self, families: Collection[int]) -> None:
+        """Return once the table is ready for a guest with addresses of these families. Raises NotReadyError."""
+        is_ready = await self._note_forwarding(families)
+        if is_ready and (self._written is None or self._written != self._observer.plan()):
+            is_ready = await self._apply()
+        if not is_ready:
+            raise NotReadyError("; ".join(self._problems.values()))
+        self.is_wanted.set()
+
+    async def _note_forwarding(self, families: Collection[int]) -> bool:
+        """The caller switches forwarding on after the answer."""
+        with self._problems.reporting("forwarding"):
+            if not all(map(guests.is_forwarding, families)):
+                async with self._writing:
+                    off = [family for family in families if not guests.is_forwarding(family)]
+                    await in_worker(self._forwarding.note, off)
+            return True
+        return False
+
+    async def _apply(self) -> bool:
+        """Returns whether the table is as it should be."""
+        while self._host.routing is None and trio.current_time() < self._started_s + START_S:
+            await trio.sleep(PAUSE_S)
+        async with self._writing:
+            with self._problems.reporting("rules for the guests"):
+                self._observer.look_at_bridges()
+                plan = self._observer.plan()
+                await in_worker(self._table.keep, plan.content())
+                self._written = plan
+                return True
+            self._written = None
+            return False
+
+    async def keep(self) -> None:
+        """Look after each change of the ring, the routes, the bridges or nftables, until cancelled."""
+        await self.is_wanted.wait()
+        news = self._host.node.watch(lambda peer: (peer.state.ranges.all, version_of_hosts(peer)))
+        self._host.on_routing.append(news.wake)
+
+        async def follow_bridges() -> None:
+            with WideAddressChanges() as changes:
+                while True:
+                    if self._observer.look_at_bridges():
+                        news.wake()
+                    await trio.sleep(PAUSE_S)
+                    await next_change(changes)
+
+        async with running(follow_bridges):
+            with ExitStack() as stack:
+                changes = None
+                with suppress(OSError):  # the kernel has no nftables, which `_apply` reports
+                    changes = stack.enter_context(Changes(nftables.RULES, nftables.NETLINK_NETFILTER))
+                while True:
+                    news.take()
+                    if changes is not None:
+                        changes.any()
+                    is_done = await self._apply()
+                    await trio.sleep(PAUSE_S)
+                    with news.until_changed(inf if is_done else trio.current_time() + RETRY_S):
+                        if changes:
+                            await trio.lowlevel.wait_readable(changes)
+                        else:
+                            await trio.sleep_forever()

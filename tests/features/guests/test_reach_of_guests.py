@@ -1,0 +1,259 @@
+"""A guest reaches what `reach` says, and makes its host no router. The outside and its metadata are a namespace."""
+
+import signal
+import socket
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+from daemons import until, warnings
+from guest_hosts import RANGES, GuestHost, reaches, shell, udp_in
+from lab import Lab, entering
+
+from ringipam import RequestError
+from ringipam.kernel.namespaces import inside
+
+sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
+
+from release import LATEST, Release
+
+pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping", "dig"), pytest.mark.feature("routes", "dns")]
+PORT = 8080
+OUTSIDE = {"192.168.77.3", "fd77::3", "198.51.100.1"}
+METADATA = {"169.254.169.254", "100.100.100.200", "168.63.129.16", "fd00:ec2::254"}
+OWN_HOST = {"169.254.1.1", "192.168.77.1", "fd77::1"}
+OTHER_HOST = {"192.168.77.2", "fd77::2", "172.21.0.2"}
+"""The last one is that of its second card."""
+UNPUBLISHED = "172.17.0.2"
+"""A container on a bridge that is named like Docker's."""
+
+
+def serving(namespace, port=PORT):
+    """Return a socket that takes connections at all addresses of a namespace."""
+    options = {"family": socket.AF_INET6, "dualstack_ipv6": True, "backlog": 1000}
+    return inside(namespace, lambda: socket.create_server(("", port), **options))
+
+
+def reached(namespace, addresses, port=PORT):
+    """Return the addresses that take a connection."""
+
+    def connects(address):
+        with suppress(OSError), inside(namespace, lambda: socket.create_connection((address, port), 1.5)):
+            return True
+        return False
+
+    with ThreadPoolExecutor(len(addresses)) as threads:
+        return {
+            address for address, is_open in zip(addresses, threads.map(connects, addresses), strict=True) if is_open
+        }
+
+
+def assert_reaches_only(namespace, wanted, closed):
+    until(f"{namespace} reaches {wanted}", lambda: reached(namespace, wanted) == wanted)
+    assert reached(namespace, closed) == set()
+
+
+def start(host, holder, **options):
+    """Return the leases and the namespace of a guest with both families."""
+    leases = host.client.allocate_all(holder, RANGES)
+    namespace = host.new_namespace()
+    host.client.connect_guest(leases, netns=namespace, **options)
+    return leases, namespace
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    """Two hosts, and their router. Everything serves `PORT`."""
+    with Lab(tmp_path_factory.mktemp("reach"), 3, *RANGES, host_type=GuestHost) as lab, ExitStack() as stack:
+        first, second, outside = lab.hosts
+        for host in lab.hosts:
+            host.sh(f"ip address add fd77::{host.number}/64 dev br0 nodad")
+            stack.enter_context(serving(host.namespace))
+        for address in {*METADATA, "198.51.100.1"}:
+            outside.sh(f"ip address add {address} dev lo")
+        outside.sh("ip route add 10.32.0.0/16 via 192.168.77.1; ip route add fd00:32::/64 via fd77::1")
+        second.sh("ip link add eth1 up type veth; ip address add 172.21.0.2/24 dev eth1")
+        first.sh("ip route add 172.21.0.0/24 via 192.168.77.2")
+        first.sh("ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0")
+        container = first.start_container(f"{UNPUBLISHED}/16", bridge="docker0")
+        shell(container, "ip route add default via 172.17.0.1")
+        stack.enter_context(serving(container))
+        for host, other in (first, second), (second, first):
+            host.sh("ip route add default via 192.168.77.3; ip route add default via fd77::3")
+            host.launch("--dns", "--dns-upstream", "192.168.77.3", "--docker-api", "none", other.endpoint, wait=False)
+        for host in first, second:
+            until(f"{host.name} answers", host.answers, 60)
+        first.client.prime()
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def peers(lab):
+    """The addresses of a guest on each host."""
+    with ExitStack() as stack:
+        found = set()
+        for host in lab.hosts[:2]:
+            leases, namespace = start(host, f"peer{host.number}")
+            stack.enter_context(serving(namespace))
+            found.update(str(lease.address) for lease in leases)
+        until("the second card is known", lambda: "172.21.0.2" in lab.hosts[0].sh("nft list ruleset"))
+        yield found
+
+
+def test_a_guest_reaches_containers_and_the_outside_but_no_host_and_no_metadata(lab, peers):
+    host = lab.hosts[0]
+    _, namespace = start(host, "default")
+
+    assert_reaches_only(namespace, peers | OUTSIDE, OWN_HOST | OTHER_HOST | METADATA | {UNPUBLISHED})
+    assert reaches(namespace, "169.254.1.1")
+    assert warnings(host) == ""
+
+
+def test_with_hosts_a_guest_reaches_everything(lab, peers):
+    _, namespace = start(lab.hosts[0], "trusted", reach="hosts")
+    everything = peers | OUTSIDE | OWN_HOST | OTHER_HOST | METADATA | {UNPUBLISHED}
+
+    until("it reaches everything", lambda: reached(namespace, everything) == everything)
+
+
+def test_an_offline_guest_reaches_only_containers_and_none_of_its_questions_leaves_the_host(lab, peers):
+    host, _, outside = lab.hosts
+    _, offline = start(host, "offline", reach="network")
+    _, online = start(host, "online")
+    dig = "dig +short +tries=1 +time=1 @169.254.53.53"
+
+    assert_reaches_only(offline, peers, OUTSIDE | OWN_HOST | OTHER_HOST | METADATA | {UNPUBLISHED})
+    until("it finds a container", lambda: shell(offline, f"{dig} peer2.ringipam.internal || true").strip() in peers)
+    with udp_in(outside.namespace, outside.address, 53) as upstream:
+        shell(offline, f"{dig} secret.example || true; {dig} +tcp secret.example || true")
+        with subprocess.Popen([*entering(online), *dig.split(), "public.example"], stdout=subprocess.DEVNULL):
+            questions = iter(lambda: upstream.recv(512), None)
+            assert b"public" in next(question for question in questions if b"example" in question)
+
+
+def test_hosts_reach_a_guest_and_the_lan_does_so_only_if_the_guest_reaches_hosts(lab, peers):
+    host, other, outside = lab.hosts
+    (closed, _), closed_namespace = start(host, "closed")
+    (trusted, _), trusted_namespace = start(host, "open", reach="hosts")
+    addresses = {str(closed.address), str(trusted.address)}
+
+    with serving(closed_namespace), serving(trusted_namespace):
+        for asker in host, other:
+            until("a host reaches both", lambda asker=asker: reached(asker.namespace, addresses) == addresses)
+        assert_reaches_only(outside.namespace, {str(trusted.address)}, {str(closed.address)})
+
+
+def test_a_repeated_call_that_closes_a_guest_ends_its_connections_to_hosts(lab, peers):
+    host = lab.hosts[0]
+    leases, namespace = start(host, "demoted", reach="hosts")
+    with udp_in(host.namespace, host.address, PORT) as service, udp_in(namespace, leases[0].address) as guest:
+        guest.sendto(b"before", (host.address, PORT))
+        service.sendto(b"answer", service.recvfrom(64)[1])
+        assert guest.recv(64) == b"answer"
+
+        host.client.connect_guest(leases, netns=namespace)
+        guest.sendto(b"after", (host.address, PORT))
+
+        service.settimeout(0.5)
+        with pytest.raises(TimeoutError):
+            service.recv(64)
+
+
+def test_the_name_servers_of_a_pool_are_open_at_their_port_unless_the_guest_is_offline(lab, peers):
+    host, _, outside = lab.hosts
+    servers = {"169.254.169.254", host.address}
+    host.client.apply({"pool": {"cloud": {"cidr": "10.32.201.0/24", "dns": sorted(servers)}}})
+    _, online = host.start_guest("asker", pool="cloud")
+    _, offline = host.start_guest("silent", pool="cloud", reach="network")
+
+    with serving(outside.namespace, 53), inside(host.namespace, lambda: socket.create_server((host.address, 53))):
+        until("the guest reaches them", lambda: reached(online, servers, 53) == servers)
+        assert reached(online, servers) == reached(offline, servers, 53) == set()
+
+
+@pytest.fixture
+def between(tmp_path):
+    """A host that forwards nothing, a machine of its LAN that routes through it, and one behind its second card."""
+    with Lab(tmp_path, 2, *RANGES, host_type=GuestHost) as lab:
+        host, machine = lab.hosts
+        private = host.new_namespace()
+        host.sh("sysctl -qw net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0")
+        host.sh(f"ip link add eth1 up type veth peer eth0 netns {private}; ip address add 172.20.0.1/24 dev eth1")
+        host.sh("ip address add fd20::1/64 dev eth1 nodad; ip address add fd77::1/64 dev br0 nodad")
+        shell(
+            private, "ip link set eth0 up; ip address add 172.20.0.2/24 dev eth0; ip route add default via 172.20.0.1"
+        )
+        shell(private, "ip address add fd20::2/64 dev eth0 nodad; ip route add default via fd20::1")
+        machine.sh("ip address add fd77::2/64 dev br0 nodad; ip route add default via fd77::1")
+        machine.sh(f"ip route add default via {host.address}")
+        with serving(private):
+            yield host, machine.namespace, {"172.20.0.2", "fd20::2"}
+
+
+def test_the_first_guest_makes_its_host_no_router_also_after_a_restart_without_guests(between):
+    host, machine, private = between
+    host.launch()
+
+    _, namespace = start(host, "first")
+
+    until("the guest reaches the second card", lambda: reached(namespace, private) == private)
+    assert reached(machine, private) == set()
+    host.client.release("first")
+    host.stop(signal.SIGKILL)
+    host.sh("nft flush ruleset")
+    until("without the rules, the host is a router", lambda: reached(machine, private) == private)
+    host.launch()
+    until("the rules are back", lambda: "no_router" in host.sh("nft list ruleset"))
+    assert reached(machine, private) == set()
+
+
+def test_an_offline_guest_of_a_lone_host_sends_nothing_by_the_default_route(between):
+    host, machine, _ = between
+    unused = "10.32.77.77"
+    host.sh("ip route add default via 192.168.77.2")
+    shell(machine, f"ip address add {unused} dev lo")
+    host.launch()
+    _, offline = host.start_guest("offline", reach="network")
+    peer, online = host.start_guest("online")
+
+    with udp_in(machine, unused, PORT) as listener, serving(online):
+        for namespace in offline, online:
+            with udp_in(namespace, "0.0.0.0") as sender:
+                sender.sendto(namespace.encode(), (unused, PORT))
+        assert listener.recv(64) == online.encode()
+        until("it reaches a container", lambda: reached(offline, {str(peer.address)}))
+
+
+def test_a_host_that_was_a_router_stays_one(between):
+    host, machine, private = between
+    host.sh("sysctl -qw net.ipv4.conf.br0.forwarding=1 net.ipv4.conf.eth1.forwarding=1 net.ipv6.conf.all.forwarding=1")
+    host.launch()
+
+    start(host, "first")
+
+    until("the machine reaches the second card", lambda: reached(machine, private) == private)
+
+
+def test_a_daemon_of_release_0_6_connects_only_open_guests_and_they_stay_open_after_the_upgrade(
+    between, tmp_path, monkeypatch
+):
+    host = between[0]
+    with monkeypatch.context() as patch:
+        patch.chdir(Release(LATEST, tmp_path).source)
+        host.launch()
+    with pytest.raises(RequestError, match=r'upgrade it to release 0\.7, or give reach="hosts"'):
+        start(host, "refused")
+    assert host.links() == []
+    leases, namespace = start(host, "old", reach="hosts")
+
+    host.stop()
+    host.launch()
+
+    until("the new rules are there", lambda: "to_this_host" in host.sh("nft list ruleset"))
+    with serving(host.namespace):
+        until("the guest reaches its host", lambda: reached(namespace, {host.address}))
+        host.client.connect_guest(leases, netns=namespace)
+        assert reached(namespace, {host.address}) == set()

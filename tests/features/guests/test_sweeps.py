@@ -1,0 +1,235 @@
+"""The next holder of an address gets nothing of the last one, as the daemon deletes the tracked connections."""
+
+import json
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from daemons import until, warnings
+from guest_hosts import RANGES, GuestHost, shell, udp_in
+from lab import Lab, run
+
+from ringipam.kernel import conntrack
+from ringipam.kernel.namespaces import inside
+from ringipam.model.address import address_text, parse_address
+
+pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip"), pytest.mark.feature("routes")]
+PLUGINS = Path("/usr/lib/cni")
+POOLS = {"four": {"cidr": "10.32.9.0/30", "exclude": ["10.32.9.2"]}}
+ONLY = "10.32.9.1"
+"""The only address of the pool."""
+
+
+@pytest.fixture
+def lab(tmp_path):
+    """A host, and the outside."""
+    with Lab(tmp_path, 2, *RANGES, host_type=GuestHost) as lab:
+        for host in lab.hosts:
+            host.sh(f"ip address add fd77::{host.number}/64 dev br0 nodad")
+        yield lab
+
+
+def tracked(host, family=4):
+    found = inside(host.namespace, lambda: conntrack.tracked_addresses(family, lambda _: True))
+    return set(map(address_text, found))
+
+
+@contextmanager
+def stream_to(namespace, address, outside):
+    """Begin a stream from the outside. Yields a function that says whether a namespace gets its next packet."""
+    with udp_in(outside.namespace, "fd77::2" if ":" in str(address) else outside.address) as server:
+        with udp_in(namespace, address, 5000) as client:
+            client.sendto(b"begin", server.getsockname())
+            _, translated = server.recvfrom(64)
+
+        def arrives_in(holder):
+            with udp_in(holder, address, 5000) as receiver:
+                receiver.settimeout(0.5)
+                server.sendto(b"stream", translated)
+                try:
+                    return receiver.recv(64) == b"stream"
+                except TimeoutError:
+                    return False
+
+        until("the stream arrives", lambda: arrives_in(namespace))
+        yield arrives_in
+
+
+def test_a_guest_that_gets_an_address_early_gets_nothing_of_the_last_one_and_others_keep_their_streams(lab):
+    host, outside = lab.hosts
+    host.launch()
+    host.client.prime()
+    host.client.apply({"pool": POOLS})
+    alice, first = host.start_guest("alice", pool="four")
+    carol, third = host.start_guest("carol")
+
+    with stream_to(first, ONLY, outside) as for_alice, stream_to(third, carol.address, outside) as for_carol:
+        host.client.release(alice)
+        bob = host.client.allocate("bob", pool="four")
+        assert (str(bob.address), ONLY in tracked(host)) == (ONLY, False)
+        second = host.new_namespace()
+        host.client.connect_guest(bob, netns=second)
+
+        assert not for_alice(second)
+        host.client.connect_guest(carol, netns=third)
+        assert for_carol(third)
+
+
+def test_the_connections_of_both_directions_and_families_go_during_the_rest(lab):
+    host, outside = lab.hosts
+    host.launch()
+    four, six = host.client.allocate_all("alice", RANGES)
+    namespace = host.new_namespace()
+    host.client.connect_guest([four, six], netns=namespace)
+    published = f"type nat hook prerouting priority -100; udp dport 53 dnat to {four.address}"
+    host.sh(f"nft 'add table ip t; add chain ip t c {{ {published}; }}'")
+    with udp_in(namespace, four.address, 53) as server, udp_in(outside.namespace, outside.address) as client:
+        client.sendto(b"inward", (host.address, 53))
+        assert server.recv(64) == b"inward"
+
+    with stream_to(namespace, six.address, outside):
+        assert str(four.address) in tracked(host)
+        host.client.release("alice")
+
+        until("all are gone", lambda: not {str(four.address), str(six.address)} & (tracked(host) | tracked(host, 6)))
+
+
+def test_a_release_before_a_crash_is_swept_after_it_and_running_guests_keep_their_streams(lab):
+    host, outside = lab.hosts
+    host.launch()
+    host.client.prime()
+    host.client.apply({"pool": POOLS})
+    alice, first = host.start_guest("alice", pool="four")
+    carol, third = host.start_guest("carol")
+
+    with stream_to(first, ONLY, outside) as for_alice, stream_to(third, carol.address, outside) as for_carol:
+        host.client.release(alice)
+        host.stop(signal.SIGKILL)
+        assert ONLY in tracked(host)
+        host.launch()
+        _, second = host.start_guest("bob", pool="four")
+
+        assert not for_alice(second)
+        host.client.connect_guest(carol, netns=third)
+        assert for_carol(third)
+
+
+def test_a_host_sweeps_before_it_stops_also_for_a_guest_that_ended_before_its_start(lab):
+    host, outside = lab.hosts
+    host.launch()
+    alice, namespace = host.start_guest("alice")
+
+    with stream_to(namespace, alice.address, outside):
+        host.stop()
+        host.client.disconnect_guest(alice)
+        host.launch()
+        host.client.release(alice)
+        host.stop()
+
+    assert str(alice.address) not in tracked(host)
+
+
+def test_a_host_sweeps_an_address_that_it_gives_to_another_host(lab):
+    """The release is older than the daemon, and its rest is over. So nothing else causes a sweep."""
+    host, other = lab.hosts
+    tracking = "type filter hook output priority 0; ct state new"
+    host.sh(f"nft 'add table ip t; add chain ip t c {{ {tracking}; }}'; ip route add default via {other.address}")
+    host.sh("sysctl -qw net.netfilter.nf_conntrack_udp_timeout=600")
+    lab.launch_all("--init", "seed=h1,h2")
+    host.client.prime()
+    host.stop()
+    host.sh("ip route flush proto 201")
+    with udp_in(host.namespace, host.address) as sender:
+        sender.sendto(b"", (ONLY, 5000))
+    host.launch(other.endpoint)
+    host.start_guest("alice")  # it waits for the survey
+    assert ONLY in tracked(host)
+
+    other.client.claim("bob", f"{ONLY}/16")
+
+    until("the connection is gone", lambda: ONLY not in tracked(host))
+
+
+class Pods:
+    """Connects namespaces with the plugin `ptp`, as a runtime does."""
+
+    def __init__(self, host):
+        self._host = host
+        self._plugins = host.directory / "bin"
+        networks = host.directory / "net.d"
+        places = "--bin-dir", self._plugins, "--conf-dir", networks, "--socket", host.socket
+        self._plugins.mkdir()
+        for plugin in PLUGINS.iterdir():
+            (self._plugins / plugin.name).symlink_to(plugin)
+        install = sys.executable, "-m", "ringipam", "cni", "install", *map(str, places)
+        run(*host.inside, *install, "--cni-dir", str(host.data / "cni"))
+        network = json.loads(next(networks.iterdir()).read_text())
+        self._config = network["plugins"][0] | {"name": network["name"], "cniVersion": network["cniVersion"]}
+
+    def call(self, command, namespace):
+        variables = {"COMMAND": command, "CONTAINERID": namespace, "NETNS": f"/run/netns/{namespace}"}
+        variables |= {"IFNAME": "eth0", "PATH": self._plugins, "ARGS": f"IgnoreUnknown=1;IP={ONLY}"}
+        settings = [f"CNI_{name}={value}" for name, value in variables.items()]
+        run(*self._host.inside, "env", *settings, str(self._plugins / "ptp"), input_text=json.dumps(self._config))
+
+    def add(self):
+        namespace = self._host.new_namespace()
+        self.call("ADD", namespace)
+        assert ONLY in shell(namespace, "ip address")
+        return namespace
+
+
+@pytest.mark.needs("iptables", "cni:ptp", "cni:portmap")
+def test_a_pod_gets_nothing_of_the_last_one(lab):
+    host, outside = lab.hosts
+    lab.ranges = RANGES[:1]
+    host.launch()
+    host.client.prime()
+    pods = Pods(host)
+    first = pods.add()
+
+    with stream_to(first, ONLY, outside) as for_the_first:
+        pods.call("DEL", first)
+
+        assert not for_the_first(pods.add())
+    assert "tracked connections" not in warnings(host)
+
+
+@pytest.mark.needs("iptables", "setpriv", "cni:ptp", "cni:portmap")
+def test_a_daemon_without_the_right_to_sweep_warns_and_issues(lab):
+    host = lab.hosts[0]
+    lab.ranges = RANGES[:1]
+    launch = host.command("--insecure")[len(host.inside) :]
+    command = [*host.inside, "setpriv", "--bounding-set=-net_admin", *launch]
+    host.daemon = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    until("the daemon answers", host.answers, 60)
+    host.client.prime()
+    pods = Pods(host)
+    first = pods.add()
+    assert "tracked connections" not in warnings(host)
+
+    pods.call("DEL", first)
+    pods.add()
+
+    assert "cannot delete the tracked connections of released addresses" in warnings(host)
+
+
+def test_a_sweep_finds_its_entries_in_a_long_list_and_in_zones_and_deletes_no_others(lab):
+    host = lab.hosts[0]
+    zone = "type filter hook output priority -300; ip saddr 127.0.0.3 ct zone set 7; ct state new"
+    host.sh(f"nft 'add table ip t; add chain ip t c {{ {zone}; }}'")
+    for source in "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5":
+        with udp_in(host.namespace, source) as sender:
+            for port in range(1000, 1500):
+                sender.sendto(b"", ("127.0.0.1", port))
+
+    def is_reply_to_the_last(source, destination):
+        return destination == parse_address("127.0.0.5")
+
+    meant = {parse_address("127.0.0.2"), parse_address("127.0.0.3")}
+    assert inside(host.namespace, lambda: conntrack.delete_connections_of(meant)) == 1000
+    assert inside(host.namespace, lambda: conntrack.delete_connections(4, is_reply_to_the_last)) == 500
+    assert {address for address in tracked(host) if address.startswith("127.")} == {"127.0.0.1", "127.0.0.4"}
