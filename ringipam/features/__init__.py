@@ -9,6 +9,7 @@ FEATURES = (
     "by_routes",
     "routes",
     "networks",
+    "sources",
     "virtual",
     "spares",
     "machines",

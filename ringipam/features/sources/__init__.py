@@ -1,0 +1,1 @@
+"""Keeps a container from posing as another machine at a published port."""
