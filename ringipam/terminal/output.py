@@ -6,6 +6,7 @@ import csv
 import io
 import json
 import os
+import re
 import sys
 from argparse import Namespace
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,6 +15,10 @@ from io import TextIOWrapper
 from ringipam.errors import RequestError, RingIpamError
 
 ERRORS_VARIABLE = "RINGIPAM_ERRORS"
+FORMULA = r"""[\s'"]*[-=+@\uff0d\uff1d\uff0b\uff20]"""
+"""The start of a formula, also with the wide forms of its signs. Spreadsheets skip spaces and quotes before it."""
+CELL_START = r"(^|[;\t\r\n])"
+"""Where the comma is the decimal sign, a spreadsheet splits at semicolons, and overlooks the quotes around them."""
 
 
 def shows_everything() -> bool:
@@ -66,22 +71,26 @@ def print_fields(fields: Iterable[tuple[str, str]]) -> None:
 def print_csv(rows: Sequence[Mapping[str, object]]) -> None:
     """Print objects with the same keys as comma-separated values, with a line of titles. Nested values are JSON.
 
-    What a spreadsheet would take for a formula gets an apostrophe in front.
+    What a spreadsheet would take for a formula gets an apostrophe in front, also after a semicolon.
     """
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")  # whatever the locale is, as an escaped id would be another id
     writer = csv.writer(sys.stdout, lineterminator="\n")
     for row in _cells(rows):
-        writer.writerow(f"'{cell}" if isinstance(cell, str) and _is_formula(cell) else cell for cell in row)
+        writer.writerow(_quoted_cell(cell) if isinstance(cell, str) else cell for cell in row)
+
+
+def _quoted_cell(cell: str) -> str:
+    return re.sub(f"{CELL_START}(?={FORMULA})", r"\1'", cell)
 
 
 def unquoted_cell(cell: str) -> str:
-    """Return a cell without the apostrophe that `print_csv` has added."""
-    return cell.removeprefix("'") if _is_formula(cell) else cell
+    """Return a cell without the apostrophes that `print_csv` has added."""
+    return re.sub(f"{CELL_START}'(?={FORMULA})", r"\1", cell)
 
 
 def _is_formula(cell: str) -> bool:
-    return cell.lstrip("'").startswith(("=", "+", "-", "@"))
+    return re.search(CELL_START + FORMULA, cell) is not None
 
 
 def write_xlsx(path: str, rows: Sequence[Mapping[str, object]]) -> None:
@@ -90,7 +99,8 @@ def write_xlsx(path: str, rows: Sequence[Mapping[str, object]]) -> None:
     from openpyxl.cell import WriteOnlyCell
 
     def text(value: str) -> object:
-        cell = WriteOnlyCell(sheet, f"'{value}" if value.startswith("'") and _is_formula(value) else value)
+        # A workbook needs no apostrophes. But `import` removes one, so those of the value are doubled.
+        cell = WriteOnlyCell(sheet, re.sub(f"{CELL_START}(?='{FORMULA})", r"\1'", value))
         cell.data_type = "s"
         cell.quotePrefix = True  # it also stays text when somebody edits it
         return cell
@@ -112,9 +122,12 @@ def _cells(rows: Sequence[Mapping[str, object]]) -> Iterator[list[object]]:
     if rows:
         yield list(rows[0])
     for row in rows:
-        yield [
-            json.dumps(value, ensure_ascii=False) if isinstance(value, dict | list) else value for value in row.values()
-        ]
+        yield [_json_cell(value) if isinstance(value, dict | list) else value for value in row.values()]
+
+
+def _json_cell(value: object) -> str:
+    """A semicolon before a formula is escaped, as an apostrophe would change the value for programs."""
+    return re.sub(f";(?={FORMULA})", r"\\u003b", json.dumps(value, ensure_ascii=False))
 
 
 def print_table(titles: Sequence[str], rows: Iterable[Sequence[object]], optional: int = 0) -> None:

@@ -90,6 +90,8 @@ def read(path: str, format_: str | None, choices: Choices) -> Found:
 
 def _format_of(text: str, name: str) -> str:
     """Raises RequestError for a file that is neither a known format nor a table."""
+    if text.startswith(sheets.EXPORT_START):
+        return "table"
     for format_, sign in SIGNS.items():
         if re.search(sign, text[:1_000_000], re.MULTILINE):
             return format_

@@ -31,6 +31,8 @@ CELLS_MAX = 4_000_000
 LAST_ROW = 1 << 20
 SEPARATORS = "\t;,|"
 SAMPLED = 200
+EXPORT_START = "lease,id,address,prefix_len,"
+"""How `list --csv` begins. Nothing is guessed about such a file, as its labels can look like anything."""
 RULE = re.compile(r"(?m)^(?=.*(?:---|===|─|═))[-=+|:;, \t─-╿]++$")
 """A line that is drawn between rows."""
 MERGED_CELLS = re.compile(rb'mergeCell ref="([A-Z]+[0-9]+:[A-Z]+[0-9]+)"')
@@ -55,6 +57,8 @@ def is_workbook(data: bytes) -> bool:
 
 def of_text(text: str, name: str) -> Sheet:
     """Read values that are separated by tabs, semicolons, commas, bars or spaces. Raises RequestError."""
+    if text.startswith(EXPORT_START):
+        return Sheet(f"{name}:", _kept(_separated(text, ",", name), name))
     if markdown.has_table(text):
         return Sheet(f"{name}:", _kept(markdown.rows(text), name), markdown.title_lines(text))
     text = re.sub("[│║┃]", "|", RULE.sub("", text))
