@@ -29,7 +29,7 @@ PYTHONS = (11, 12, 13, 14)
 """The minor versions of Python 3 that the package runs with."""
 GLIBC = "2.28"
 HOME = "usr/lib/ringipam"
-UNIT = ROOT / "ringipam/systemd/ringipam.service"
+UNITS = ROOT / "ringipam/systemd"
 SCRIPTS = Path(__file__).parent / "debian"
 BESIDE_THE_MANUAL = ("README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "LICENSE")
 """The files outside of `docs` that its pages lead to."""
@@ -72,7 +72,8 @@ def build(wheel: Path, architecture: str, out: Path) -> Path:
         progress(f"building {package.name}")
         _add_environment(tree)
         _add_documents(tree / "usr/share")
-        write(tree / "usr/lib/systemd/system" / UNIT.name, UNIT.read_text())
+        for unit in UNITS.iterdir():
+            write(tree / "usr/lib/systemd/system" / unit.name, unit.read_text())
         _add_control(tree, architecture)
         run("chmod", "-R", "u=rwX,go=rX", tree)
         run("dpkg-deb", "--build", "--root-owner-group", "-Zzstd", "-z9", tree, package)

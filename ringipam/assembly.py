@@ -29,7 +29,7 @@ from ringipam.node.node import Node, open_node
 from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
 from ringipam.node.store.store import Store
 from ringipam.runtimes.cni.service import open_cni
-from ringipam.runtimes.docker.service import NONE, open_docker
+from ringipam.runtimes.docker.service import NONE, list_networks, open_docker, plugin_socket
 from ringipam.runtimes.names import ContainerNames
 from ringipam.runtimes.watch.watcher import open_watcher
 from ringipam.server import access
@@ -117,6 +117,8 @@ def _with_routes(config: Config) -> Config:
 async def _open_features(host: Host) -> AsyncIterator[None]:
     names = ContainerNames(path for path in (host.config.docker_api, *host.config.watched) if path != NONE)
     host.follow_containers = names.follow
+    host.serves_docker = plugin_socket(host.config) != NONE
+    host.list_docker_networks = list_networks
     host.warn_by(names.notices)
     async with AsyncExitStack() as stack:
         for module in features.modules("host"):

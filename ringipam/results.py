@@ -448,10 +448,19 @@ class LeftOutDict(TypedDict):
     reason: str
 
 
+class DockerNetworkDict(TypedDict):
+    name: str
+    """Empty while it is not known. An unusual name is shown as `#` and a hash."""
+    host: str
+    subnet: str
+
+
 class NetworksDict(TypedDict):
     networks: list[NetworkDict]
     left_out: list[LeftOutDict]
     """Hosts that cannot keep networks apart, and are in none."""
+    docker: list[DockerNetworkDict]
+    """The Docker networks that are kept apart by their names."""
 
 
 RowDict = TypedDict(

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from ringipam.api.request import Report, Verb
@@ -27,6 +28,7 @@ from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr
 from ringipam.model.config import Config
+from ringipam.model.docker import DockerNetwork
 from ringipam.model.endpoint import Endpoint
 from ringipam.node.node import Node
 from ringipam.server.callers import Hooks
@@ -95,6 +97,9 @@ class Host:
         """Returns None unless the packets of containers go through tunnels."""
         self.follow_containers: Callable[[Callable[[Mapping[int, Endpoint]], None]], Awaitable[None]]
         """Calls its argument with what container engines know of each address, until it is cancelled."""
+        self.serves_docker = False
+        self.list_docker_networks: Callable[[Path], Awaitable[list[DockerNetwork]]]
+        """Returns the networks of the Docker at a socket, or raises OSError."""
         self.on_reload: list[Callable[[Config], None]] = []
         """Called with the new configuration after SIGHUP."""
         self.before_stop: list[Callable[[], Awaitable[None]]] = []

@@ -102,13 +102,17 @@ def addresses_behind_veths() -> set[int]:
     with Netlink() as netlink:
         ids = {link.peer_netns_id for link in links(netlink) if link.kind == "veth"}
         for netns_id in ids:
-            if netns_id is None:
-                continue
-            with ignoring(errno.EINVAL, errno.EACCES, errno.EPERM):  # it has ended, or may not be read
-                entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(TARGET, netns_id), DUMP)
-                there = (entry for entry in entries if TARGET in attributes(entry, HEAD.size))
-                found.update(_read(entry).interface.address for entry in there)
+            if netns_id is not None:
+                found |= addresses_in_namespace(netlink, netns_id)
     return found
+
+
+def addresses_in_namespace(netlink: Netlink, netns_id: int) -> set[int]:
+    """Return none if the namespace has ended, or may not be read."""
+    with ignoring(errno.EINVAL, errno.EACCES, errno.EPERM):
+        entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(TARGET, netns_id), DUMP)
+        return {_read(entry).interface.address for entry in entries if TARGET in attributes(entry, HEAD.size)}
+    return set()
 
 
 def _read(entry: bytes) -> Present:

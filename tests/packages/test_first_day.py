@@ -131,9 +131,10 @@ def test_the_readme_in_a_cloud_with_docker_28(make: Make) -> None:
         host.run("ringipam setup --yes --dns --read-docker-api --docker-bridge; systemctl restart docker")
     host2.run("docker run -d --restart always --name c2 --network web busybox sleep 1d")
     host2.run("docker run -d --restart always --name plain -h shell.ringipam.internal busybox sleep 1d")
+    host1.run("docker run -d --restart always --name plain busybox sleep 1d")
 
     def check_names() -> None:
-        for host, source, name in (host2, "c2", "c1"), (host1, "c1", "c2"), (host1, "c1", "shell"):
+        for host, source, name in (host2, "c2", "c1"), (host1, "c1", "c2"), (host1, "plain", "shell"):
             command = f"docker exec {source} ping -c 1 -w 2 -s 1300 {name}.ringipam.internal"
             until(f"{source} reaches {name}", partial(host.succeeds, command), 60)
 
@@ -190,11 +191,6 @@ def test_compose_and_containerd_2_beside_docker_28(make: Make) -> None:
     set_up(hosts, *DOCKER_QUESTIONS)
     run_example(hosts, "docker")
 
-    # Different networks reach each other across hosts, but not on one host.
-    for host in hosts:
-        host.run("docker network create --ipam-driver ringipam other")
-    ping(host2, "docker", "other", SHOWN)
-    assert "100% packet loss" in host1.fails(f"docker run --rm --network other busybox ping -c 1 -w 2 {SHOWN}")
     assert "user configured subnets" in host1.fails("docker run --rm --network web --ip 10.32.1.9 busybox echo")
 
     host1.write("shop.toml", listing(DOCKER_PAGE, "pool.shop"))
@@ -209,12 +205,44 @@ def test_compose_and_containerd_2_beside_docker_28(make: Make) -> None:
     host2.write("compose.yaml", (ROOT / "docs/examples/compose.yaml").read_text())
     host2.run("docker compose up -d")
     until("web answers", lambda: host2.succeeds(f"docker compose exec -T client {fetch('web')}"))
-    host2.run(f"docker compose exec -T client ping -c 1 -w 20 {SHOWN}")
+    host2.run(f"docker compose exec -T client ping -c 1 -w 20 {host1.address}")
 
     host2.run("mkdir -p /opt/cni/bin; ln -s /usr/lib/cni/ptp /usr/lib/cni/portmap /opt/cni/bin/")
     host2.run("ringipam setup --yes --cni; mkdir rootfs; tar -C rootfs -xf /srv/busybox.tar")
     for number, address in enumerate((SHOWN, OUTSIDE)):  # the machine of the test may lack the controller `cpu`
         host2.run(f"ctr run --rm --cni --cpu-shares 0 --rootfs $PWD/rootfs d{number} /bin/ping -c 1 -w 20 {address}")
+
+
+@pytest.mark.feature("networks")
+def test_networks_of_docker_28_are_apart_without_access_to_its_api(make: Make) -> None:
+    hosts = host1, host2 = make(DOCKER_28).hosts
+    set_up(hosts, *DOCKER_QUESTIONS)
+    run_example(hosts, "docker")
+    assert host2.run("id -nG ringipam") == "ringipam"
+
+    host2.run("docker network create --ipam-driver ringipam blog")
+    for network in "blog", "bridge":
+        assert "100% packet loss" in host2.fails(f"docker run --rm --network {network} busybox ping -c 1 -w 2 {SHOWN}")
+    host2.run("docker run -d --name proxy --network blog --network web busybox sleep 1d")
+    until("the proxy reaches c1", lambda: host2.succeeds(f"docker exec proxy ping -c 1 -w 1 {SHOWN}"))
+    assert "web on host1" in host2.run("ringipam setup --yes 2>&1")
+    assert host1.warnings() == host2.warnings() == []
+
+    # Docker starts the container at the boot, while host1 cannot be reached.
+    host2.run("docker run -d --restart always --name app --network blog busybox sleep 1d")
+    host2.reboot()
+    host2.wait_for_routes()
+    ping(host2, "docker", "web", SHOWN)
+    assert not host2.succeeds(f"docker exec app ping -c 1 -w 2 {SHOWN}")
+
+    host2.run("systemctl stop docker; systemctl restart ringipam; sleep 3")
+    assert not host2.succeeds("systemctl is-active docker"), "a question must not start Docker"
+    host2.run("systemctl start docker; systemctl stop ringipam; test ! -e /run/ringipam-docker.sock")
+    host2.run("systemctl start ringipam")
+
+    host1.write("open.toml", listing(DOCKER_PAGE, "docker.networks"))
+    type_example(hosts, DOCKER_PAGE, "open.toml")
+    until("blog reaches web", lambda: host2.succeeds(f"docker exec app ping -c 1 -w 1 {SHOWN}"))
 
 
 @pytest.mark.feature("dns")

@@ -33,7 +33,7 @@ from ringipam.features.dns import dockerd, resolvers
 from ringipam.features.dns.docker_networks import cut_off, networks_at
 from ringipam.features.dns.docker_note import NOTE, Note, read_note
 from ringipam.features.dns.docker_servers import Choice, Facts, choose
-from ringipam.features.dns.dockerd import HOLDER, Settings, bridge_of, copy_of, read_settings
+from ringipam.features.dns.dockerd import Settings, bridge_of, copy_of, read_settings
 from ringipam.features.dns.firewall import opening_rule
 from ringipam.features.dns.resolvers import PORT
 from ringipam.features.dns.starting import await_start
@@ -43,6 +43,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import Cidr, address_text, block_length, enclosing, family_of, parse_cidr, parse_interface
 from ringipam.model.closed import open_ranges
 from ringipam.model.config import DNS_ADDRESS, SYSTEM_DATA, TIMEOUT_S, Config, parse_endpoint
+from ringipam.model.docker import DEFAULT_BRIDGE
 from ringipam.model.lease import BLOCK, RETURNED_BY, Lease, with_helpers
 from ringipam.node.store.files import replace_file, reporting
 from ringipam.node.store.inspection import inspect
@@ -241,7 +242,7 @@ def _lease(daemon: Client, options: Namespace, length: int, block: Cidr | None) 
     if former and not any(cidr.range.intersect(former.range) for cidr in _ranges(daemon)):
         labels[FORMER] = _bridge_address()
     try:
-        lease = daemon.allocate(HOLDER, str(block) if block else None, options.timeout, labels, block=length)
+        lease = daemon.allocate(DEFAULT_BRIDGE, str(block) if block else None, options.timeout, labels, block=length)
         leased = with_helpers([lease])[0].block
     except RingIpamError as error:
         if block is None:
@@ -335,7 +336,7 @@ def _known_ranges_and_leases(socket: str | None) -> tuple[list[Cidr], list[Lease
         return _ranges(daemon), _leases(daemon)
     with suppress(RingIpamError):
         stored = inspect(SYSTEM_DATA).stored
-        leases = [lease for lease in stored.leases.values() if lease.id == HOLDER and lease.class_ == BLOCK]
+        leases = [lease for lease in stored.leases.values() if lease.id == DEFAULT_BRIDGE and lease.class_ == BLOCK]
         return list(stored.cidrs), leases
     return [], []
 
@@ -430,7 +431,7 @@ def _daemon(options: Namespace, action: str) -> Client:
     _require_root(action)
     path = _own_socket(options.socket)
     await_start(path, getattr(options, "timeout", None) or TIMEOUT_S)
-    waits_for_daemon(partial(Client, path), HOLDER)
+    waits_for_daemon(partial(Client, path), DEFAULT_BRIDGE)
     return Client(path)
 
 
@@ -455,7 +456,7 @@ def _usual_length(daemon: Client) -> int:
 
 
 def _leases(daemon: Client) -> list[Lease]:
-    return [lease for lease in with_helpers(daemon.lookup(HOLDER)) if lease.class_ == BLOCK]
+    return [lease for lease in with_helpers(daemon.lookup(DEFAULT_BRIDGE)) if lease.class_ == BLOCK]
 
 
 # ── the file ─────────────────────────────────────────────────────────────────────────────────────

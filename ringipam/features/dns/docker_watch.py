@@ -10,12 +10,13 @@ from ringipam.api.leases import Leases
 from ringipam.errors import RingIpamError
 from ringipam.features.dns import docker_networks
 from ringipam.features.dns.docker_note import Note, read_note
-from ringipam.features.dns.dockerd import CONFIG, HOLDER, NO_API, NONE, Settings, bridge_of, read_settings
+from ringipam.features.dns.dockerd import CONFIG, NO_API, Settings, bridge_of, read_settings
 from ringipam.features.dns.resolvers import NameServer, name_servers
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import Cidr
+from ringipam.model.docker import DEFAULT_BRIDGE, NONE
 from ringipam.node.clock import next_round_s
 
 LOOK_S = 5.0
@@ -72,6 +73,6 @@ class DockerWatch:
     async def _check_lease(self, block: Cidr | None) -> None:
         node, is_lost = self._host.node, False
         if block and any(whole.range.intersect(block.range) for whole in node.ranges):
-            leases = (await answer_to(node, Leases(HOLDER, own=True))).leases
+            leases = (await answer_to(node, Leases(DEFAULT_BRIDGE, own=True))).leases
             is_lost = all(lease.block != block for lease in leases)
         self._unleased = block if is_lost else None

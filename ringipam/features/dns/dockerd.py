@@ -15,10 +15,6 @@ from ringipam.model.address import Cidr, enclosing, parse_interface
 from ringipam.model.text import read_text
 
 CONFIG = Path("/etc/docker/daemon.json")
-NONE = Path("none")
-"""Switches a socket of the configuration off."""
-HOLDER = "docker:bridge"
-"""The id of the block of the default bridge."""
 OPTION_FILES = Path("/etc/default/docker"), Path("/etc/sysconfig/docker")
 """The services of Debian and Fedora read flags from these."""
 UNITS = Path("/etc/systemd/system"), Path("/run/systemd/system"), Path("/usr/lib/systemd/system")

@@ -13,7 +13,6 @@ from ringipam.errors import RingIpamError
 from ringipam.features.dns import weave
 from ringipam.features.dns.askers import Askers
 from ringipam.features.dns.docker_watch import DockerWatch
-from ringipam.features.dns.dockerd import NONE
 from ringipam.features.dns.loopback import keep_address
 from ringipam.features.dns.precedence import Precedence
 from ringipam.features.dns.requests import AwaitNamesWanted, NameContainers, ServeNames
@@ -24,6 +23,7 @@ from ringipam.host import Host, Resolver
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.model.address import parse_address, to_address
 from ringipam.model.config import format_endpoint
+from ringipam.model.docker import NONE
 from ringipam.model.endpoint import Endpoint
 from ringipam.node.watches import Watch
 

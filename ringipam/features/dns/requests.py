@@ -65,8 +65,11 @@ class Lookups(Protocol):
 class AllLookups(Lookups, Protocol):
     """By itself, it has the names for a container of the cluster that is in no network."""
 
-    def seen_from(self, address: int, *, is_host: bool) -> Lookups:
-        """Return the names for the asker with this address. Askers that find the same names get equal objects."""
+    def seen_from(self, address: int, *, is_host: bool, is_ordinary_docker: bool = False) -> Lookups:
+        """Return the names for the asker with this address. Askers that find the same names get equal objects.
+
+        `is_ordinary_docker` says that the asker is in a Docker network with addresses of Docker's own.
+        """
 
 
 class Served(Struct, frozen=True):

@@ -7,6 +7,10 @@ by their addresses, so nothing has to follow the containers.
 
 It fails closed. Only hosts that can filter have the tag that the pools demand, so the others issue nothing there. Nor
 do they or their containers get in.
+
+The same table keeps tenants apart, and Docker networks of different names:
+
+    Docker's list ──▶ docker_names.py ──▶ what hosts tell ──▶ host.py ──▶ apart_filter.py ──▶ nftables
 """
 
 COMMANDS = {"Connect containers": ("network",)}

@@ -9,7 +9,7 @@ from ringipam.errors import InUseError
 from ringipam.model.address import parse_subnet
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import DAEMON, IF_NEEDED, Commands, add_command, add_group, argument, checked, client
-from ringipam.terminal.output import print_answer, print_json, print_rows, warn
+from ringipam.terminal.output import print_answer, print_json, print_rows, print_table, warn
 
 CREATE = (
     "Run it once, on any host. Containers of the network reach each other and find each other by name, on whatever"
@@ -34,7 +34,7 @@ def add_commands(commands: Commands) -> None:
         *DAEMON,
         epilog=CREATE,
     )
-    add_command(actions, "list", "show the networks, and the hosts that are left out", _list, *DAEMON)
+    add_command(actions, "list", "show the networks, those of Docker, and the hosts that are left out", _list, *DAEMON)
     add_command(actions, "remove", "remove an empty network", _remove, name, IF_NEEDED, *DAEMON, epilog=REMOVE)
 
 
@@ -83,6 +83,9 @@ def _list(options: Namespace) -> None:
         (network["name"], " ".join(network["subnets"]), " ".join(network["pools"])) for network in found["networks"]
     ]
     print_rows(("NETWORK", "SUBNETS", "POOLS"), rows, "no networks: `ringipam network create NAME` makes one")
+    if docker := sorted((network["name"], network["host"], network["subnet"]) for network in found.get("docker", ())):
+        print()
+        print_table(("DOCKER NETWORK", "HOST", "SUBNET"), docker)
     for host in found["left_out"]:
         print(f"{host['host']} is left out: {host['reason']}")
 

@@ -15,6 +15,7 @@ from ringipam.model.lease import SETUP, with_helpers
 from ringipam.model.names import names_text
 from ringipam.model.paths import NO_PART
 from ringipam.model.peers import GONE
+from ringipam.terminal.apart import kept_apart
 from ringipam.terminal.arguments import client
 from ringipam.terminal.output import print_json, print_rows
 from ringipam.terminal.paths import Path, check_handshakes, check_paths
@@ -37,6 +38,8 @@ def check(options: Namespace) -> None:
         passing = "an encrypted tunnel leads there" if in_tunnels else "packets with addresses of the cluster pass"
         rows = [(path.host, f"{path.result}: {path.detail or passing}") for path in paths]
         print_rows(("HOST", "THE WAY FOR CONTAINERS"), rows, "there is no other host")
+        for text in kept_apart(daemon):
+            print(f"note: {text}")
     if doubtful := [path.host for path in paths if path.result != "ok" and path.detail != NO_PART]:
         raise RequestError(f"containers of this host may not reach those of {names_text(doubtful)}")
 

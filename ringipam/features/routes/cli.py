@@ -8,7 +8,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from ringipam.errors import DaemonUnreachableError, RequestError
-from ringipam.model.address import parse_cidr
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.apart import tenants_in_plan
 from ringipam.model.counts import count_text
 from ringipam.model.lease import with_helpers
 from ringipam.model.networks import Networks
@@ -111,7 +112,12 @@ def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
     unrouted = list(map(parse_cidr, found["unrouted"]))
     shown = found["routes"] if found["mode"] == "direct" else ()
     problems = {(route["host"], parse_cidr(route["prefix"]).family): route["problem"] for route in shown}
-    routing = Routing(ranges, unrouted, problems, Networks.in_plan(daemon.plan()["plan"]))
+    plan = daemon.plan()["plan"]
+    docker: dict[str, dict[Cidr, str]] = {}
+    if hasattr(daemon, "networks"):  # a feature adds that method
+        for network in daemon.networks().get("docker", ()):
+            docker.setdefault(network["host"], {})[parse_cidr(network["subnet"])] = network["name"]
+    routing = Routing(ranges, unrouted, problems, Networks.in_plan(plan), tenants_in_plan(plan), docker)
     return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), routing) if others else []
 
 

@@ -27,6 +27,7 @@ from ringipam.kernel.pings import Outcome, Ping, Reply, ping_all
 from ringipam.kernel.routes import MAIN, Route, Way, forwarding_route, routes, way_to
 from ringipam.kernel.rules import rules_for
 from ringipam.model.address import Cidr, Range, address_text, family_of, parse_address
+from ringipam.model.apart import name_at
 from ringipam.model.lease import CONTAINER, GATEWAY, SETUP, STATIC, Lease
 from ringipam.model.networks import Networks
 from ringipam.model.paths import FOREIGN_ADDRESSES
@@ -59,6 +60,27 @@ class Routing(NamedTuple):
     problems: Mapping[tuple[str, int], str]
     """Host and family → why its routes are missing, or "" if they lead straight to it."""
     networks: Networks
+    tenants: Networks = Networks()
+    docker: Mapping[str, Mapping[Cidr, str]] = {}
+    """Host → the names of its Docker networks."""
+
+    def place(self, host: str, address: int) -> _Place:
+        if network := self.networks.of(address):
+            return _Place(network)
+        return _Place("", self.tenants.of(address), name_at(self.docker.get(host, {}), address) or "")
+
+
+class _Place(NamedTuple):
+    """What decides whom a container may reach."""
+
+    network: str
+    tenant: str = ""
+    docker: str = ""
+
+    def meets(self, other: _Place) -> bool:
+        tenants = {self.tenant, other.tenant} - {""}
+        docker = {self.docker, other.docker} - {""}
+        return self.network == other.network and len(tenants) < 2 and len(docker) < 2
 
 
 class _Container(NamedTuple):
@@ -83,16 +105,16 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
             held.setdefault(lease.host, []).append(lease)
         elif lease.returned_by:
             lent.setdefault(lease.host, []).append(lease.span)
-    own: dict[tuple[int, str], list[Range]] = {}  # by family and network
+    own: dict[tuple[int, _Place], list[Range]] = {}  # by family and place
     for span in (*(lease.span for lease in held.pop(here, ())), *lent.get(here, ())):
-        own.setdefault((family_of(span.start), routing.networks.of(span.start)), []).append(span)
+        own.setdefault((family_of(span.start), routing.place(here, span.start)), []).append(span)
     held = {host: held[host] for host in held if host in others}
     found: list[Tested] = []
     try:
         with Netlink() as netlink:
-            for (family, network), spans in sorted(own.items()):
+            for (family, place), spans in sorted(own.items()):
                 done = {test.host for test in found if family_of(parse_address(test.source)) == family}
-                reached = {host: _targets(held[host], family, network, routing) for host in held.keys() - done}
+                reached = {host: _targets(held[host], family, place, routing) for host in held.keys() - done}
                 if targets := {host: ats for host, ats in sorted(reached.items()) if ats}:
                     found += _check_family(netlink, spans, targets, routing)
         why = "no container here is routed to one there" if os.geteuid() == 0 else "it needs root"
@@ -107,11 +129,11 @@ def check_hosts(here: str, others: Collection[str], leases: Iterable[Lease], rou
     return sorted(found)
 
 
-def _targets(leases: Iterable[Lease], family: int, network: str, routing: Routing) -> list[int]:
+def _targets(leases: Iterable[Lease], family: int, place: _Place, routing: Routing) -> list[int]:
     """Choose a few addresses, from different subnets where possible, as an engine may close some of its networks."""
     subnets: dict[Cidr, list[int]] = {}
     for lease in leases:
-        if lease.block.family == family and routing.networks.of(lease.at) == network:
+        if lease.block.family == family and place.meets(routing.place(lease.host, lease.at)):
             subnets.setdefault(lease.block, []).append(lease.at)
     return list(islice(_round_robin(subnets.values()), TARGETS_MAX))
 

@@ -21,7 +21,7 @@ import tomli_w
 
 from ringipam.errors import RequestError
 from ringipam.features import FEATURES
-from ringipam.features.setup import podman_api, service
+from ringipam.features.setup import docker_list, podman_api, service
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import CONFIG, DIRECTORY, Record, Step, digest
 from ringipam.kernel.addresses import IP_FREEBIND, LOOPBACK, delete_address
@@ -127,6 +127,9 @@ class Connections:
         self.next_steps.append("for Docker: docker network create --ipam-driver ringipam NAME")
         if service.is_of_root():  # it serves Docker and reads its API by default
             return
+        for step in docker_list.providing(self._record):
+            self.change_the_daemon = True
+            self.before_the_start.append(step)
         if self._own.get("docker_plugin", DRIVER) == DRIVER and not SPEC.exists():
             write = partial(self._record.write, SPEC, f"unix://{DRIVER}\n".encode())
             self.before_the_start.append(Step(f"connect Docker: write {SPEC}", write))

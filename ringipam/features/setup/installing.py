@@ -44,6 +44,7 @@ from ringipam.model.lease import SETUP, Lease, with_helpers
 from ringipam.model.text import read_bytes, typed
 from ringipam.node.store.files import replace_file
 from ringipam.node.store.inspection import inspect
+from ringipam.terminal.apart import kept_apart
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
 from ringipam.terminal.paths import Path as TestedPath
@@ -157,11 +158,14 @@ class _Setup:
             else:
                 status = daemon.status()
                 tested = check_paths(daemon, lease.at)
+            apart = kept_apart(daemon)
         told_otherwise = {FOUNDED_ALONE, *(path.detail for path in tested)}
         dialogue.warn(text for text in status["warnings"] if text not in told_otherwise)
         if options.tunnels and not in_tunnels and not any("--tunnels" in text for text in status["warnings"]):
             dialogue.warn([NO_TUNNELS if status["routes"] != "off" else NO_ROUTES])
         paths.tell(dialogue, tested, in_tunnels=in_tunnels)
+        for text in apart:
+            dialogue.say(text)
         address = lease.interface
         ranges = [shown["range"] for shown in status["ranges"]]
         facts: dict[str, object] = {

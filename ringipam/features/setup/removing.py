@@ -256,7 +256,7 @@ def _remove_routes(dialogue: Dialogue) -> None:
 def _removals(record: Record, kept: list[Path]) -> Iterator[Step]:
     if "unit" in record.made and service.UNIT.exists():
         yield Step(f"remove {service.UNIT}", _remove_unit)
-    elif {str(service.DROP_IN), str(podman_api.DROP_IN)} & record.files.keys() and service.has_systemd():
+    elif any(Path(name).is_relative_to(service.UNIT.parent) for name in record.files) and service.has_systemd():
         yield Step("reload the units of systemd", partial(service.run, "systemctl", "daemon-reload"))
     for thing, path in ("config", CONFIG), ("password", PASSWORD), ("log", service.LOG):
         if thing in record.made and path.exists() and path not in kept:

@@ -12,6 +12,8 @@ import trio
 from ringipam.errors import StoreError
 from ringipam.log import get_logger
 from ringipam.model.config import SYSTEM_SOCKET, Config
+from ringipam.model.docker import DockerNetwork
+from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.plugin import Plugin
@@ -37,6 +39,22 @@ def _no_notices() -> list[str]:
     return []
 
 
+def plugin_socket(config: Config) -> Path:
+    """Return where this daemon serves Docker, or `NONE`."""
+    # A second daemon on the host, for example a trial, must not serve Docker while the first one is down.
+    is_usual = os.geteuid() == 0 and config.socket == SYSTEM_SOCKET
+    return config.docker_plugin or (SOCKET if is_usual else NONE)
+
+
+async def list_networks(path: Path) -> list[DockerNetwork]:
+    """Return the networks of the Docker at a socket. Raises OSError."""
+    try:
+        networks = await Engine(path).networks()
+    except ApiError as error:
+        raise OSError(f"{path}: {error}") from None
+    return [DockerNetwork(found.name, found.ipam, found.is_bridge, tuple(found.gateways)) for found in networks]
+
+
 @asynccontextmanager
 async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search_nowhere) -> AsyncIterator[Notices]:
     """Serve Docker until the block ends, if the configuration says so or this is the host's main daemon.
@@ -44,9 +62,7 @@ async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search
     Yields a function that returns notices for the operator. Raises StoreError if the socket cannot be opened.
     """
     with ExitStack() as stack:
-        # A second daemon on the host, for example a trial, must not serve Docker while the first one is down.
-        is_usual = os.geteuid() == 0 and config.socket == SYSTEM_SOCKET
-        path = config.docker_plugin or (SOCKET if is_usual else NONE)
+        path = plugin_socket(config)
         listener = None
         try:
             if path != NONE:

@@ -93,18 +93,21 @@ def test_a_container_of_a_plain_docker_run_answers_ping_by_its_name_from_another
     h1.docker("rm", "-f", shell)
     until("its name is gone", lambda: is_gone("shell"), 60)
 
-    h1.network("shop")
+    for host in h1, h2:
+        host.network("shop")
+    buyer = start(h2, "--network", "shop")
     start(h1, "--network", "shop", "--name", "shop_db_1", "--network-alias", "db")
-    until("a container of the driver answers", lambda: pings(h2, client, "db") and pings(h2, client, "shop_db_1"), 60)
+    until("a container of the driver answers", lambda: pings(h2, buyer, "db") and pings(h2, buyer, "shop_db_1"), 60)
+    assert not pings(h2, client, "db")
     h1.docker("rename", "shop_db_1", "store")
-    until("it has its new name", lambda: is_gone("shop_db_1") and pings(h2, client, "store"), 60)
+    until("it has its new name", lambda: is_gone("shop_db_1") and pings(h2, buyer, "store"), 60)
 
     start(h1, "--name", "brief")
     until("it has its name", lambda: pings(h2, client, "brief"), 60)
     h1.stop_ringipam()
     h1.docker("rm", "-f", "brief")
     h1.start_ringipam()
-    until("only the other container has a name", lambda: is_gone("brief") and pings(h2, client, "store"), 60)
+    until("only the other container has a name", lambda: is_gone("brief") and pings(h2, buyer, "store"), 60)
 
     start(h1, "--name", "last")
     until("it has its name", lambda: pings(h2, client, "last"), 60)
@@ -114,6 +117,8 @@ def test_a_container_of_a_plain_docker_run_answers_ping_by_its_name_from_another
     h1.docker("start", "last")
     until("a name comes without a further event", lambda: pings(h2, client, "last"), 30)
 
+    h2.docker("rm", "-f", buyer)
+    h2.docker("network", "rm", "shop")
     assert "ringipam dns disconnect-docker" in refuses(h2, "release", "docker:bridge")
     assert "its lease stays" in refuses(h2, "dns", "disconnect-docker", "--yes")
     h2.end_docker()

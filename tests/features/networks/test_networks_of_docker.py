@@ -94,7 +94,7 @@ def test_containers_find_only_the_names_and_aliases_of_their_networks(hosts: Pai
         "f1": {"db": {f2}, "db.front": {f2}, "f2": {f2}, "b2": set(), "db.back": set(), "p2": set()},
         "both": {"db.back": {b2}, "p2": set()},
         "p1": {"p2": {p2}, "f2": set(), "db.front": set()},
-        "stranger": {"p2": {p2}, "db": set(), "f2": set()},
+        "stranger": {"p2": set(), "db": set(), "f2": set()},
         "host": {"db.front": {f2}, "db.back": {b2}, "p2": {p2}, "f2": set()},
     }
     assert {who: {name: askers[who].finds(name) for name in names} for who, names in expected.items()} == expected

@@ -74,6 +74,24 @@ def test_docker_gets_the_driver_and_the_daemon_gets_dockers_api_only_if_asked(ho
     assert host.shell("id -nG ringipam; ls -d /etc/docker 2>/dev/null || true") == "ringipam\n"
 
 
+def test_the_service_of_an_earlier_release_gets_the_units_for_dockers_list_of_networks(host: Installation) -> None:
+    units = "etc/systemd/system"
+    host.pretend_systemd()
+    host.json("setup")
+    host.shell(f"sed -i /ringipam-docker/d /{units}/ringipam.service")
+    host.pretend_programs("dockerd")
+
+    host.json("setup")
+
+    files = host.files()
+    assert b"Wants=ringipam-docker.socket" in files[f"{units}/ringipam.service.d/docker.conf"]
+    assert b"SocketGroup=ringipam" in files[f"{units}/ringipam-docker.socket"]
+    assert f"ExecStart={PYTHON} -I -m".encode() in files[f"{units}/ringipam-docker@.service"]
+    assert not host.json("setup")["changed"]
+    host.json("uninstall", "--delete-data")
+    assert ours(host) == []
+
+
 def test_a_host_advertises_the_given_address_and_does_not_take_it_for_another_host(
     lab: Lab, host: Installation, tmp_path: Path
 ) -> None:

@@ -233,3 +233,17 @@ def test_the_filter_knows_the_private_address_of_a_host_with_tunnels() -> None:
     world.run_for(3_000)
 
     assert private in answer(world, "h1", FindFilter()).underlay
+
+
+def test_a_misspelt_setting_opens_nothing() -> None:
+    wrong = read_plan({"docker": {"network": {"apart": False}}})
+    refusal(ring(), "h1", Apply(wrong), RequestError, "no table [docker.network]: did you mean [docker.networks]?")
+
+
+@pytest.mark.feature("tenants")
+def test_a_host_without_a_filter_says_that_tenants_are_open() -> None:
+    world = ring(without_filter="h1", routes="direct")
+    pools = {"a": {"cidr": "10.32.1.0/24"}, "b": {"cidr": "10.32.2.0/24"}}
+    answer(world, "h1", Apply(read_plan({"pool": pools, "tenant": {name: {"pools": [name]} for name in pools}})))
+
+    assert "keeps neither tenants nor Docker networks apart" in str(answer(world, "h1", ShowStatus())["warnings"])

@@ -1,0 +1,89 @@
+"""What is kept apart by default: Docker networks of different names, and tenants (docs/docker.md, docs/tenants.md)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from hashlib import sha256
+from typing import Any
+
+from msgspec import Struct, convert
+
+from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.networks import Network, Networks
+from ringipam.model.plan import POOL_PREFIX, Pool, read_table
+
+OF_DOCKER, OF_TENANTS = "docker/networks", "all/tenants"
+"""The documents of the settings `[docker.networks]` and `[all.tenants]`."""
+SETTINGS = OF_DOCKER, OF_TENANTS
+TENANT = "tenant"
+DOCUMENTS = *SETTINGS, f"{TENANT}/", POOL_PREFIX
+"""All documents of the plan that decide what is apart."""
+UNNAMED = ""
+"""The name of a new block until Docker has told the real name. It equals no other name, not even itself."""
+
+
+class Setting(Struct, frozen=True, forbid_unknown_fields=True):
+    apart: bool
+
+
+class _Tenant(Struct, frozen=True):
+    pools: tuple[str, ...]
+
+
+def is_apart(contents: Mapping[str, str], setting: str) -> bool:
+    kind, _, name = setting.partition("/")
+    return read_table(contents, kind, Setting).get(name, Setting(apart=True)).apart
+
+
+def subnets_of_tenants(contents: Mapping[str, str], pools: Mapping[str, Pool]) -> Networks:
+    """Return the subnets of each tenant, or none unless several tenants are apart.
+
+    A pool that is withheld from its tenant counts too, as its containers still run.
+    """
+    tenants = read_table(contents, TENANT, _Tenant) if is_apart(contents, OF_TENANTS) else {}
+    return _with_subnets(tenants, {name: pool.cidr for name, pool in pools.items()})
+
+
+def tenants_in_plan(plan: Mapping[str, Any]) -> Networks:
+    """Like `subnets_of_tenants`, for a plan as the API shows it."""
+    kind, _, name = OF_TENANTS.partition("/")
+    if plan.get(kind, {}).get(name) == {"apart": False}:
+        return Networks()
+    tenants = convert(plan.get(TENANT, {}), dict[str, _Tenant])
+    return _with_subnets(tenants, {name: pool["cidr"] for name, pool in plan.get("pool", {}).items()})
+
+
+def _with_subnets(tenants: Mapping[str, _Tenant], pools: Mapping[str, str]) -> Networks:
+    if len(tenants) < 2:
+        return Networks()
+    subnets = {name: [pools[pool] for pool in tenant.pools if pool in pools] for name, tenant in tenants.items()}
+    return Networks({name: Network(tuple(cidrs)) for name, cidrs in subnets.items()})
+
+
+def told_name(name: str) -> str:
+    """Return the name of a Docker network as one short word. Docker allows any characters."""
+    if re.fullmatch(r"[A-Za-z0-9_.-]{1,100}", name):
+        return name
+    return f"#{sha256(name.encode()).hexdigest()[:32]}"
+
+
+def docker_words(names: Mapping[Cidr, str]) -> tuple[str, ...]:
+    return tuple(sorted(f"{subnet}={name}" for subnet, name in names.items()))
+
+
+def docker_names(words: Iterable[str]) -> dict[Cidr, str]:
+    """The reverse of `docker_words`. What no correct member writes is left out."""
+    found = {}
+    for word in words:
+        subnet, _, name = word.partition("=")
+        with suppress(RequestError):
+            found[parse_cidr(subnet)] = name
+    return found
+
+
+def name_at(names: Mapping[Cidr, str], address: int) -> str | None:
+    """Return the name of the Docker network that has an address, or None."""
+    return next((name for subnet, name in names.items() if address in subnet.range), None)
