@@ -40,6 +40,7 @@ from ringipam.terminal.output import (
 )
 
 if TYPE_CHECKING:
+    from ringipam import Client
     from ringipam.results import ChangeDict, GroupDict, PlanDict
 
 HOURS_SHOWN_MAX = 24 * 365
@@ -89,7 +90,7 @@ def _apply(options: Namespace) -> None:
     changes = planned["changes"]
     groups = daemon.groups()["groups"] if changes and hasattr(daemon, "groups") else []  # a feature adds that method
     warnings = list(surprises(current["plan"], changes, leases))
-    losses = [*_losses(changes, groups), *_used_pools(changes, leases), *_kept(changes)]
+    losses = [*_losses(changes, groups), *_used_pools(changes, leases), *_kept(changes), *_tokens(changes, daemon)]
     _print_warnings(warnings)
     if options.dry_run:
         _print_warnings(losses)
@@ -171,6 +172,15 @@ def _kept(changes: list[ChangeDict]) -> Iterator[str]:
     for change in changed:
         if gone := [pattern for pattern in (change["before"] or {}).get("pods", ()) if pattern not in after]:
             yield f"the kept addresses of {' '.join(gone)} are given up, unless another pattern matches these pods"
+
+
+def _tokens(changes: list[ChangeDict], daemon: Client) -> Iterator[str]:
+    """The tenants whose tokens end with these changes."""
+    deleted = {change["name"] for change in changes if change["name"].startswith("tenant/") and not change["after"]}
+    tokens = daemon.tokens()["tokens"] if deleted else []
+    for tenant in sorted({token["tenant"] or "" for token in tokens}):
+        if f"tenant/{tenant}" in deleted:
+            yield f"all tokens of the tenant {tenant} end for good"
 
 
 def _confirm(options: Namespace, losses: list[str]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import partial
 
@@ -26,8 +27,9 @@ from ringipam.features.tenants.requests import (
     ShowTokens,
     StoreToken,
 )
-from ringipam.features.tenants.tables import TENANT, Tenant, withheld
-from ringipam.features.tenants.tokens import Token, read_token
+from ringipam.features.tenants.tables import Tenant, withheld
+from ringipam.features.tenants.tokens import GENERATION, Token, generation_of, read_token
+from ringipam.model.apart import TENANT
 from ringipam.model.names import names_text
 from ringipam.model.plan import Plan, read_table
 from ringipam.model.text import probably_meant
@@ -49,6 +51,7 @@ class Tokens(Part):
         self._revoking: Waiting[None] = Waiting(peer.state)
         self._showing: Waiting[None] = Waiting(peer.state)
         peer.receipts.kinds.add(TOKEN)
+        peer.planner.consequences.append(self._end_with_tenants)
 
     def verbs(self) -> Verbs:
         return {
@@ -58,6 +61,23 @@ class Tokens(Part):
             AddToken: _only_daemons,
             ShowAudit: _only_daemons,
         }
+
+    def _end_with_tenants(self, changed: Mapping[str, str]) -> dict[str, str]:
+        """Return the documents that end the tokens of deleted tenants.
+
+        Release 0.6 deletes a tenant without that. So they also end when the name of a deleted tenant is used again.
+        """
+        contents = self.shared.contents
+        ended = {
+            name.removeprefix(f"{TENANT}/")
+            for name, text in changed.items()
+            if name.startswith(f"{TENANT}/") and name in self.shared.documents and not (text and name in contents)
+        }
+        if not ended:
+            return {}
+        tokens = ((name, read_token(contents, name)) for name in contents if name.startswith(TOKEN))
+        revoked = {name: "" for name, token in tokens if token is not None and token.tenant in ended}
+        return revoked | {GENERATION + tenant: str(generation_of(contents, tenant) + 1) for tenant in sorted(ended)}
 
     def _check_may_change(self) -> None:
         if self.history.fenced:
@@ -79,7 +99,8 @@ class Tokens(Part):
             raise NotReadyError("the id that was drawn is taken: try again")
         now_s = int(self.effects.date().timestamp())
         expires = None if wanted.expires_in is None else now_s + round(wanted.expires_in)
-        token = Token(wanted.name, wanted.role, verb.sha256, now_s, expires, wanted.tenant)
+        generation = generation_of(self.shared.contents, wanted.tenant)
+        token = Token(wanted.name, wanted.role, verb.sha256, now_s, expires, wanted.tenant, generation)
         self.shared.change({name: json.encode(token).decode()})
         self.effects.reply(request, self._report(verb.id, token))
 

@@ -12,10 +12,10 @@ from msgspec import Struct
 
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr
+from ringipam.model.apart import TENANT
 from ringipam.model.plan import POOLS_MAX, Plan, Pool, Table, overlaps
 from ringipam.model.text import probably_meant, typed
 
-TENANT = "tenant"
 TENANTS_MAX = POOLS_MAX
 TENANT_POOLS_MAX = 16
 

@@ -2,6 +2,9 @@
 
 A token is `ringipam_ID_SECRET`. The id is public. Hosts store only the SHA-256 of the secret, which is too long to
 guess. A document is written once, with version 1. Revoking deletes it with version 2, which wins in every order.
+
+Deleting a tenant revokes its tokens. But a host that is cut off may have made one that the deleting host does not know.
+So the deletion also raises the tenant's *generation*, and a token counts only in the generation in which it was made.
 """
 
 from __future__ import annotations
@@ -13,8 +16,12 @@ from typing import Annotated, Literal
 
 from msgspec import DecodeError, Meta, Struct, json
 
+from ringipam.core.members.shared import TOKEN
+
 Role = Literal["read", "allocate", "admin"]
 
+GENERATION = f"{TOKEN}generation/"
+"""Before a tenant's name. As a kind of `TOKEN`, a host that was off catches up with it before it accepts a token."""
 ID_BYTES, SECRET_BYTES = 6, 32
 ID = f"[0-9a-f]{{{2 * ID_BYTES}}}"
 FORM = f"ringipam_({ID})_([0-9a-f]{{{2 * SECRET_BYTES}}})"
@@ -33,6 +40,7 @@ class Token(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True)
     created: Seconds
     expires: Seconds | None = None
     tenant: Name | None = None
+    generation: int = 0
 
     def has_expired(self, now_s: float) -> bool:
         return self.expires is not None and now_s >= self.expires
@@ -52,9 +60,15 @@ def without_secrets(text: str) -> str:
     return re.sub(f"(ringipam_{ID}_)[0-9a-f]+", r"\1", text) if "ringipam_" in text else text
 
 
+def generation_of(contents: Mapping[str, str], tenant: str | None) -> int:
+    text = contents.get(GENERATION + tenant, "") if tenant else ""
+    return int(text) if text.isdecimal() else 0
+
+
 def read_token(contents: Mapping[str, str], name: str) -> Token | None:
-    """Return the token of a document; None if it was revoked, or if this release does not understand it."""
+    """Return the token of a document; None if it has ended for good, or if this release does not understand it."""
     try:
-        return json.decode(contents.get(name, ""), type=Token)
+        token = json.decode(contents.get(name, ""), type=Token)
     except DecodeError:
         return None
+    return token if token.generation == generation_of(contents, token.tenant) else None

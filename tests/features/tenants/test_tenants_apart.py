@@ -7,6 +7,7 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+import tomli_w
 from daemons import until
 from ports import free_port
 from tenant_daemons import PLAN, SHARED, Served
@@ -193,11 +194,21 @@ def test_a_pool_in_a_draining_range_is_no_longer_the_default(tmp_path):
             assert acme.release("a") == [before]
 
 
-def test_a_tenant_without_pools_can_do_nothing(cluster):
-    cluster.h1.operator.apply(PLAN | {"tenant": {"acme": PLAN["tenant"]["acme"]}})
+def test_the_token_of_a_deleted_tenant_does_not_work_for_a_later_one(cluster, tmp_path, capsys):
+    larger = {
+        "pool": PLAN["pool"] | {"brief": {"cidr": "10.32.9.0/24"}},
+        "tenant": PLAN["tenant"] | {"brief": {"pools": ["brief"]}},
+    }
+    (tmp_path / "plan.toml").write_text(tomli_w.dumps(PLAN))
+    cluster.h1.operator.apply(larger)
     try:
-        with pytest.raises(ForbiddenError, match="the tenant globex has no pools"):
-            cluster.globex.leases()
+        token = cluster.h1.token(tenant="brief")
+        assert cluster.h1.ask("GET", "/v1/leases", token).status == 200
+        assert cluster.h1.command("apply", str(tmp_path / "plan.toml"), "--yes") == 0
+        assert "all tokens of the tenant brief end for good" in capsys.readouterr().err
+
+        cluster.h1.operator.apply(larger)
+        assert cluster.h1.ask("GET", "/v1/leases", token).status == 401
     finally:
         cluster.h1.operator.apply(PLAN)
 

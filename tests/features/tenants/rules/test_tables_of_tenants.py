@@ -78,11 +78,11 @@ def test_addresses_that_two_operators_give_to_two_tenants_serve_neither(here, th
         assert reason in warnings(world, host)
 
 
-def test_the_token_of_a_deleted_tenant_stays_confined():
+def test_the_token_of_a_tenant_that_an_earlier_release_has_deleted_stays_confined():
     world = world_of(1)
     apply(world, plan(acme=["a"]))
     answer(world, "h1", storing(tenant="acme"))
 
-    apply(world, plan())
+    world.hosts["h1"].peer.shared.change({"tenant/acme": ""})
 
     assert caller(world, "h1").scope.pools == {}
