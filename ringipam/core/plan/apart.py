@@ -21,6 +21,10 @@ class Apart(NamedTuple):
     """Peer → the names of its Docker networks. Empty while the plan opens them."""
     closes_docker: bool = True
 
+    @property
+    def needs_filter(self) -> bool:
+        return bool(self.tenants or self.docker)
+
     def docker_name(self, peer: str, address: int) -> str | None:
         return name_at(self.docker[peer], address) if peer in self.docker else None
 

@@ -55,6 +55,8 @@ def test_tenants_reach_themselves_and_containers_of_no_tenant(tmp_path: Path) ->
         }
 
         until("only tenants are apart", lambda: unreached(sockets, sockets) == apart, 60)
+        listed = run(*lab.hosts[0].inside, "nft", "list", "table", "inet", "ringipam-6783")
+        assert "iifname !=" in listed, "the filter knows the way to the other hosts"
 
         apply(lab, PLAN | {"all": {"tenants": {"apart": False}}})
         until("all reach each other", lambda: not unreached(sockets, sockets), 60)
