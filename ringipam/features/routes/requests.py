@@ -72,8 +72,6 @@ class FoundRoutes(Struct, frozen=True, gc=False):
     silent: frozenset[str] = frozenset()
     """The names of the hosts that cannot be reached."""
     tunnels: WantedTunnels = WantedTunnels()
-    keeps_apart: bool = False
-    """Whether tenants or Docker networks are kept apart."""
     networks: Networks = Networks()
     next_hops: frozenset[int] = frozenset()
     """Of all other hosts."""

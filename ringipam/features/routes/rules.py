@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from functools import partial
 
 from msgspec.structs import replace
 
@@ -11,7 +10,6 @@ from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.durable import Stored
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
-from ringipam.core.plan.apart import CurrentApart, apart_version
 from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.settings import name_of
@@ -50,7 +48,6 @@ def route_inputs(peer: Peer) -> object:
         shared.plan,
         shared.needs_changes,
         shared.hash_of(FOLLOWED),
-        apart_version(state),
         shared.compared,
         state.unleased.own,
         peer.disputes.strays,
@@ -64,7 +61,6 @@ class NextHops(Part):
         self._disputes = disputes
         self._unused = unused
         self._networks = CurrentNetworks()
-        self._apart = partial(CurrentApart(), state)
         self._view = View(state.possession, state.me)
         self._frame = FoundRoutes()
         """The answer without prefixes."""
@@ -103,7 +99,6 @@ class NextHops(Part):
             self.pools.all,
             self._tunnels(members),
             self._networks(self.shared),
-            self._apart().needs_filter,
             self.pools.retired,
             self._unused.all(),
             self._of_groups(),
@@ -251,7 +246,6 @@ class NextHops(Part):
             silent=frozenset(map(name_of, self.members.others())) - {name_of(peer) for peer in self.members.in_reach()},
             tunnels=tunnels._replace(places=self._places(unrouted)) if tunnels.switch else tunnels,
             networks=self._networks(self.shared),
-            keeps_apart=self._apart().needs_filter,
             next_hops=frozenset(hop for member in others for hop in member.next_hops),
         )
 
