@@ -924,8 +924,8 @@ class Config(config.Config):
         :param key: The private key of `cert`.
         :param insecure: Talk to other hosts without credentials, also over the network.
         :param peers: Other hosts to connect to, as HOST or HOST:PORT.
-        :param on_restart: How long a host waits after a start until another host confirms its data: `trust` 2 s,
-            `verify` for ever.
+        :param on_restart: How long a host waits after a start until another host confirms its data: `trust` 2 s, and 20
+            s after a reboot, `verify` for ever.
         :param copies: How many other hosts have a copy of this host's leases.
         :param voter: Whole host: it takes no virtual addresses, and only helps to decide where they are.
         :param quarantine_s: How long a released address rests before it is issued again, if others are free.

@@ -15,8 +15,8 @@ from ringipam.features.guests.table import TablePlan
 from ringipam.host import Host, Routing
 from ringipam.host.addresses import addresses_of_hosts, version_of_hosts
 from ringipam.host.upkeep import Problems, next_change, running
-from ringipam.kernel import guests, links, nftables
-from ringipam.kernel.addresses import WideAddressChanges
+from ringipam.kernel import guests, nftables
+from ringipam.kernel.exits import InterfaceChanges, read_interfaces
 from ringipam.kernel.netlink import Changes
 from ringipam.kernel.own_table import OwnTable
 from ringipam.kernel.workers import in_worker
@@ -64,12 +64,12 @@ class Observer:
             )
         return True
 
-    def look_at_bridges(self) -> bool:
-        """Returns whether the bridges of container engines have changed."""
+    async def look_at_bridges(self) -> bool:
+        """Returns whether the bridges without a way to other machines have changed."""
         before = self._bridges
         with suppress(OSError):  # a shortage
-            names = (link.name for link in guests.all_links(self._host.table.netlink, "bridge"))
-            self._bridges = sorted(filter(links.OF_ENGINES.fullmatch, names))
+            found = await in_worker(read_interfaces, ())
+            self._bridges = sorted(name for _, name in found.bridges if name not in found.exits)
         return self._bridges != before
 
 
@@ -117,7 +117,8 @@ class TableKeeper:
             await trio.sleep(PAUSE_S)
         async with self._writing:
             with self._problems.reporting("rules for the guests"):
-                self._observer.look_at_bridges()
+                if self._written is None:
+                    await self._observer.look_at_bridges()
                 plan = self._observer.plan()
                 await in_worker(self._table.keep, plan.content())
                 self._written = plan
@@ -132,9 +133,9 @@ class TableKeeper:
         self._host.on_routing.append(news.wake)
 
         async def follow_bridges() -> None:
-            with WideAddressChanges() as changes:
+            with InterfaceChanges() as changes:
                 while True:
-                    if self._observer.look_at_bridges():
+                    if await self._observer.look_at_bridges():
                         news.wake()
                     await trio.sleep(PAUSE_S)
                     await next_change(changes)

@@ -6,13 +6,17 @@ the hosts off from it meanwhile. The first host with such a lease writes the doc
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 
 from ringipam.core.members.greetings import is_oldest
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
+from ringipam.core.state import State
+from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr
+from ringipam.model.preference import ADDED
 
 ROUTED = "routed/"
 CHECK_MS = 5_000
@@ -20,12 +24,22 @@ CHECK_MS = 5_000
 
 
 class UnusedRanges(Part):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._soon = self.timers.new(self.note_leases)
+        self.shared.on_news.append(self._heard)
+
     def enter(self) -> None:
         self.timers.every(CHECK_MS, self.note_leases)
 
+    def _heard(self, news: list[DocumentVersion]) -> None:
+        """A range that is being added can have leases already, such as those by routes."""
+        if any(version.name.startswith(ADDED) for version in news):
+            self._soon.within(0)
+
     def all(self) -> list[Cidr]:
         """The ranges that get no routes yet."""
-        unused = self._unannounced()
+        unused = self._unannounced(self.ranges.later)
         releases = (member.release for member in self.members.all() if not member.standing.gone)
         if unused and any(map(is_oldest, releases)):
             return []  # such a host routes every range, and does not say which ones it uses
@@ -33,11 +47,11 @@ class UnusedRanges(Part):
 
     def note_leases(self) -> None:
         """Tell all hosts of the ranges that are in use here. Devices and containers on a LAN need no routes."""
-        for whole in self._unannounced():
+        for whole in self._unannounced(self.pools.added):
             lans = [pool.subnet.range for pool in self.pools.all.values() if pool.announce or not pool.managed]
             if any(self.holders.leases_within(*span) for span in difference([whole.range], lans)):
                 with suppress(RequestError):  # there are too many documents
                     self.shared.change({f"{ROUTED}{whole}": "1"})
 
-    def _unannounced(self) -> list[Cidr]:
-        return [whole for whole in self.ranges.later if f"{ROUTED}{whole}" not in self.shared.contents]
+    def _unannounced(self, added: Iterable[Cidr]) -> list[Cidr]:
+        return [whole for whole in added if f"{ROUTED}{whole}" not in self.shared.contents]

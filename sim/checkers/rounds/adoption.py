@@ -84,6 +84,9 @@ class AdoptedClaimsStay(Checker):
             if target.settings.peer in change.round.targets and not target.wanted:
                 found = (lease for lease in _claims(target) if lease.lease in known and is_taken(lease))
                 self._watched.update((lease.lease, lease) for lease in found)
+        if coordinator.peer is not None:  # a claim that has waited for the takeover was made before this commit
+            for lease in coordinator.peer.leases.values():
+                self._note_lease(lease)
 
     def answered(self, request: Request) -> None:
         host = self.world.hosts[request.host]

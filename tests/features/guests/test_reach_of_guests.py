@@ -1,5 +1,6 @@
 """A guest reaches what `reach` says, and makes its host no router. The outside and its metadata are a namespace."""
 
+import shlex
 import signal
 import socket
 import subprocess
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 from daemons import until, warnings
 from guest_hosts import RANGES, GuestHost, reaches, shell, udp_in
-from lab import Lab, entering
+from lab import RINGIPAM, Lab, entering
 
 from ringipam import RequestError
 from ringipam.kernel.namespaces import inside
@@ -28,7 +29,7 @@ OWN_HOST = {"169.254.1.1", "192.168.77.1", "fd77::1"}
 OTHER_HOST = {"192.168.77.2", "fd77::2", "172.21.0.2"}
 """The last one is that of its second card."""
 UNPUBLISHED = "172.17.0.2"
-"""A container on a bridge that is named like Docker's."""
+"""A container on a bridge of the first host, as Docker makes them."""
 
 
 def serving(namespace, port=PORT):
@@ -77,8 +78,8 @@ def lab(tmp_path_factory):
         outside.sh("ip route add 10.32.0.0/16 via 192.168.77.1; ip route add fd00:32::/64 via fd77::1")
         second.sh("ip link add eth1 up type veth; ip address add 172.21.0.2/24 dev eth1")
         first.sh("ip route add 172.21.0.0/24 via 192.168.77.2")
-        first.sh("ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0")
-        container = first.start_container(f"{UNPUBLISHED}/16", bridge="docker0")
+        first.sh("ip link add br-shop up type bridge; ip address add 172.17.0.1/16 dev br-shop")
+        container = first.start_container(f"{UNPUBLISHED}/16", bridge="br-shop")
         shell(container, "ip route add default via 172.17.0.1")
         stack.enter_context(serving(container))
         for host, other in (first, second), (second, first):
@@ -144,6 +145,7 @@ def test_hosts_reach_a_guest_and_the_lan_does_so_only_if_the_guest_reaches_hosts
         for asker in host, other:
             until("a host reaches both", lambda asker=asker: reached(asker.namespace, addresses) == addresses)
         assert_reaches_only(outside.namespace, {str(trusted.address)}, {str(closed.address)})
+        assert reached(host.containers[0], addresses) == addresses
 
 
 def test_a_repeated_call_that_closes_a_guest_ends_its_connections_to_hosts(lab, peers):
@@ -201,6 +203,9 @@ def test_the_first_guest_makes_its_host_no_router_also_after_a_restart_without_g
 
     until("the guest reaches the second card", lambda: reached(namespace, private) == private)
     assert reached(machine, private) == set()
+    notes = host.sh(f"{shlex.join(RINGIPAM)} routes --check --socket {host.socket}")
+    assert "routes for no other machine" in notes
+    assert 'reach="hosts"' in notes
     host.client.release("first")
     host.stop(signal.SIGKILL)
     host.sh("nft flush ruleset")
