@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 from ringipam.core import keys
@@ -16,6 +17,7 @@ from ringipam.errors import StoreError
 from ringipam.node.store import earlier, schema
 from ringipam.node.store.connection import ERRORS, connect, opened, pragma, prepare_to_write
 from ringipam.node.store.directory import Directory, new_peer_advice
+from ringipam.node.store.locks import hold_locks
 from ringipam.node.store.tables import Reader
 from ringipam.node.store.transaction import write
 
@@ -46,6 +48,7 @@ class Store:
     def __init__(self, directory: Directory) -> None:
         self._directory = directory
         self._db: sqlite3.Connection | None = None
+        self._locks = ExitStack()
         self._failed = False
         """Whether a commit has failed. The database is then read-only until `reopen`."""
         self._examined: Stored | None = None
@@ -144,6 +147,7 @@ class Store:
             self._examine()
             self._db = connect(self._directory.database, "rw")
             self._make_ready(self._db)
+            hold_locks(self._directory.database, self._locks)
             self._mark_if_used(self._db)  # the process may have ended right after its first commit
             self._directory.remember_files()
             self._failed = False
@@ -220,6 +224,7 @@ class Store:
 
     def _disconnect(self) -> None:
         if self._db is not None:
+            self._locks.close()
             self._db.close()
             self._db = self._examined = None
 
