@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any
 
@@ -15,6 +14,7 @@ from ringipam.api.request import Verb
 from ringipam.client.daemon import DaemonInterface
 from ringipam.client.events import Events
 from ringipam.client.guests import T
+from ringipam.kernel.threads import Call
 
 if TYPE_CHECKING:
     from ringipam import results
@@ -77,8 +77,8 @@ class AsyncClient(DaemonInterface):
 
     async def _blocking(self, function: Callable[[], T]) -> T:
         """A worker of the event loop only waits, as the program may have moved it into another namespace."""
-        with ThreadPoolExecutor(1) as new_thread:
-            return await anyio.to_thread.run_sync(new_thread.submit(function).result)
+        with Call(function) as call:
+            return await anyio.to_thread.run_sync(call.result)
 
     async def _dial(self) -> _Connection:
         address = self._address

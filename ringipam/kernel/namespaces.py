@@ -11,8 +11,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from ringipam.kernel.netlink import Netlink, T, in_thread
+from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.shortage import process_directories
+from ringipam.kernel.threads import T, in_thread
 
 NAMED = Path("/run/netns")
 """Where `ip netns` keeps namespaces."""

@@ -13,21 +13,24 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+import time
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from ringipam.forks import hide_from_children
+from ringipam.kernel.threads import in_thread
 from ringipam.model.address import IPV4, family_of
 
-T = TypeVar("T")
 SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
 ERROR, DONE = 2, 3
 
 REQUEST = 0x1
 ACK = 0x4
 DUMP = 0x300
+INTERRUPTED = 0x10
+"""Marks a dump during which the list has changed. It may lack entries that were there all the time."""
+REPEAT_S = 2.0
 
 REPLACE = 0x100
 EXCLUSIVE = 0x200
@@ -85,19 +88,35 @@ class Netlink(WithSocket):
             self._socket.setblocking(True)  # asyncio has changed that for both descriptors
 
     def ask(self, kind: int, body: bytes, flags: int = 0) -> list[bytes]:
-        """Carry out a request, and return its answers: with `DUMP`, all entries that match it. Raises OSError."""
+        """Carry out a request, and return its answers: with `DUMP`, all entries that match it. Raises OSError.
+
+        An interrupted dump is repeated. If none is whole within `REPEAT_S`, the error is EBUSY.
+        """
+        answers = self._ask_once(kind, body, flags)
+        until_s = time.monotonic() + REPEAT_S
+        while answers is None:
+            if time.monotonic() > until_s:
+                raise OSError(errno.EBUSY, "The kernel's list keeps changing")
+            answers = self._ask_once(kind, body, flags)
+        return answers
+
+    def _ask_once(self, kind: int, body: bytes, flags: int) -> list[bytes] | None:
+        """Return None for an interrupted dump. It is read to its end, as the kernel begins no other dump before."""
         self._count += 1
         self._socket.send(HEADER.pack(HEADER.size + len(body), kind, flags | REQUEST | ACK, self._count, 0) + body)
         answers: list[bytes] = []
+        is_whole = True
         while True:
-            for answered, number, answer in messages(self._socket.recv(RECEIVE_BYTES)):
+            for answered, marks, number, answer in _with_flags(self._socket.recv(RECEIVE_BYTES)):
                 if number != self._count:
                     continue  # the rest of an earlier answer
+                if marks & INTERRUPTED:
+                    is_whole = False
                 if answered in (ERROR, DONE):
                     (code,) = struct.unpack_from("=i", answer)
                     if code:
                         raise OSError(-code, os.strerror(-code))
-                    return answers
+                    return answers if is_whole else None
                 answers.append(answer)
 
 
@@ -135,12 +154,6 @@ class Changes(WithSocket):
                 has_all = False
 
 
-def in_thread(function: Callable[[], T]) -> T:
-    """Call `function` in a thread of its own, which ends after it."""
-    with ThreadPoolExecutor(1) as thread:
-        return thread.submit(function).result()
-
-
 @contextmanager
 def ignoring(*codes: int) -> Iterator[None]:
     """Leave the block at an OSError with one of these numbers."""
@@ -153,10 +166,14 @@ def ignoring(*codes: int) -> Iterator[None]:
 
 def messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
     """Yield the type, the number and the body of each message."""
+    return ((kind, number, body) for kind, _, number, body in _with_flags(data))
+
+
+def _with_flags(data: bytes) -> Iterator[tuple[int, int, int, bytes]]:
     at = 0
     while at < len(data):
-        length, kind, _, number, _ = HEADER.unpack_from(data, at)
-        yield kind, number, data[at + HEADER.size : at + length]
+        length, kind, flags, number, _ = HEADER.unpack_from(data, at)
+        yield kind, flags, number, data[at + HEADER.size : at + length]
         at += _aligned(length)
 
 

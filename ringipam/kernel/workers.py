@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TypeVar, TypeVarTuple
 
 import trio
+
+from ringipam.kernel.threads import Call
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -27,8 +28,8 @@ async def in_worker(function: Callable[[*Ts], T], /, *arguments: *Ts, abandon_on
         if _namespace() == ours:
             return function(*arguments)
         # A new thread is in the namespace of the thread that starts it. Unlike `setns`, that needs no rights.
-        with ThreadPoolExecutor(1) as new_thread:
-            return trio.from_thread.run_sync(lambda: new_thread.submit(function, *arguments)).result()
+        with trio.from_thread.run_sync(Call, lambda: function(*arguments)) as call:
+            return call.result()
 
     return await trio.to_thread.run_sync(work, abandon_on_cancel=abandon_on_cancel)
 

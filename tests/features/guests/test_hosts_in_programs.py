@@ -406,3 +406,27 @@ def test_a_node_does_not_warn_of_its_programs_route_to_the_owner(tmp_path):
         (warning,) = host.output_of(source)
 
     assert "10.32.192.0/18" in warning
+
+
+def test_a_thread_connects_guests_after_the_main_thread_has_returned(host):
+    source = """
+        import anyio, threading
+
+        async def main():
+            async with open_host(config) as host:
+                print(*(await host.connect_guest(await host.allocate("b"), netns=sys.argv[2])).addresses)
+
+        def serve():
+            threading.main_thread().join()
+            with open_host(config) as host:
+                print(*host.connect_guest(host.allocate("a"), netns=sys.argv[1]).addresses)
+            anyio.run(main)
+
+        config = replace(config, listen="127.0.0.1:6783")
+        threading.Thread(target=serve).start()
+    """
+    program = host.program(source, host.new_namespace(), host.new_namespace())
+
+    printed, _ = program.communicate(timeout=90)
+    assert [line.rpartition("/")[2] for line in printed.split()] == ["32", "32"]
+    assert program.returncode == 0
