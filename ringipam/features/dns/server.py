@@ -3,12 +3,15 @@
 Most questions are answered in the turn in which they are read. One that waits, for an upstream server or for the names
 after a start, gets a task, also over TCP. Before a stop the server reads no more, and finishes those tasks: what is
 still in the sockets is for the next daemon.
+
+Each limit is divided among the askers (shares.py), so one guest cannot take the server from the others.
 """
 
 from __future__ import annotations
 
 import socket
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -21,6 +24,7 @@ from ringipam.features.dns.askers import Asker, Askers
 from ringipam.features.dns.connection import Connection
 from ringipam.features.dns.precedence import Precedence
 from ringipam.features.dns.resolvers import PROXY, NameServer
+from ringipam.features.dns.shares import Shares, Turns
 from ringipam.features.dns.upstream import TOTAL_S, Upstream
 from ringipam.features.dns.wire import (
     HEADER,
@@ -67,18 +71,18 @@ class Server:
         """A query without its id, whether it came over TCP, and its asker's sight → the answer."""
         self._expires_s = 0.0
         self._was_complete = False
-        self._waiting = 0
+        self._waiting = Shares(WAITING_MAX)
         self._reading = trio.CancelScope(), trio.CancelScope()
-        self._forwarding = trio.Semaphore(FORWARDS_MAX)
-        self._connections: dict[trio.CancelScope, None] = {}
-        """The one that has been idle for longest comes first."""
+        self._forwarding = Turns(FORWARDS_MAX)
+        self._connections: dict[trio.CancelScope, str] = {}
+        """Each with its sender. The one that has been idle for longest comes first."""
 
     async def finish(self) -> None:
         """Take no more questions, and answer those that were taken."""
         for scope in self._reading:
             scope.cancel()
         with trio.move_on_after(FINISH_S):
-            while self._waiting:
+            while self._waiting.taken:
                 await trio.sleep(LOOK_S)
 
     def _expire(self) -> None:
@@ -123,7 +127,7 @@ class Server:
         if not (servers := self._askers.servers_for(asker)):
             return failure(query, REFUSED if asker.is_this_host else SERVFAIL)
         with trio.move_on_after(TOTAL_S):
-            async with self._forwarding:
+            async with self._forwarding.place(asker.address):
                 if forwarded := await self._forwarded(query, servers, over_tcp=over_tcp):
                     return with_brief_denial(forwarded) if _is_short_name(query) else forwarded
         return failure(query, SERVFAIL)
@@ -149,7 +153,7 @@ class Server:
             try:
                 send(await self._at_last(query, client[0], asker, why, over_tcp=False), client)
             finally:
-                self._waiting -= 1
+                self._waiting.give_back(asker.address)
 
         def take_turn() -> None:
             self._expire()
@@ -163,10 +167,10 @@ class Server:
                     answer = self._at_once(query, asker, over_tcp=False)
                     if isinstance(answer, bytes):
                         send(answer, client)
-                    elif self._waiting >= WAITING_MAX:
+                    elif not self._waiting.has_room(asker.address):
                         send(failure(query, SERVFAIL), client)
                     else:
-                        self._waiting += 1
+                        self._waiting.take(asker.address)
                         nursery.start_soon(answer_later, query, client, asker, answer)
                 if time.monotonic() >= until_s:
                     return
@@ -191,17 +195,18 @@ class Server:
                         self._admit(hide_from_children(connection), client[0], nursery)
 
     def _admit(self, connection: socket.socket, sender: str, nursery: trio.Nursery) -> None:
-        """If too many connections are open, the one that has been idle for longest makes room."""
+        """If too many connections are open, the sender that has the most loses its idlest one."""
         self._expire()
         if self._askers.at(sender) is None:
             connection.close()
             return
         if len(self._connections) >= CONNECTIONS_MAX:
-            idlest = next(iter(self._connections))
+            counts = Counter(self._connections.values())
+            idlest = max(self._connections, key=lambda scope: counts[self._connections[scope]])
             del self._connections[idlest]
             idlest.cancel()
         scope = trio.CancelScope()
-        self._connections[scope] = None
+        self._connections[scope] = sender
         nursery.start_soon(self._serve_connection, connection, sender, scope)
 
     async def _serve_connection(self, accepted: socket.socket, sender: str, scope: trio.CancelScope) -> None:
@@ -215,7 +220,7 @@ class Server:
             try:
                 await connection.send(await self._at_last(query, sender, asker, why, over_tcp=True))
             finally:
-                self._waiting -= 1
+                self._waiting.give_back(asker.address)
 
         async with trio.open_nursery() as nursery:
             while True:
@@ -229,20 +234,20 @@ class Server:
                     break
                 answer = self._at_once(query, asker, over_tcp=True)
                 if isinstance(answer, bytes):
-                    await self._send_at_once(connection, answer)
-                elif self._waiting >= WAITING_MAX:
-                    await self._send_at_once(connection, failure(query, SERVFAIL))
+                    await self._send_at_once(connection, asker, answer)
+                elif not self._waiting.has_room(asker.address):
+                    await self._send_at_once(connection, asker, failure(query, SERVFAIL))
                 else:
-                    self._waiting += 1
+                    self._waiting.take(asker.address)
                     nursery.start_soon(answer_later, query, asker, answer)
 
-    async def _send_at_once(self, connection: Connection, answer: bytes) -> None:
+    async def _send_at_once(self, connection: Connection, asker: Asker, answer: bytes) -> None:
         """A stop waits for this answer, too."""
-        self._waiting += 1
+        self._waiting.take(asker.address)
         try:
             await connection.send(answer)
         finally:
-            self._waiting -= 1
+            self._waiting.give_back(asker.address)
 
 
 def _is_short_name(query: bytes) -> bool:
