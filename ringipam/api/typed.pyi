@@ -374,6 +374,8 @@ class BlockingMethods:
         pid: int | None = None,
         fd: int | None = None,
         tap: bool = False,
+        owner: int | str | None = None,
+        queues: int | None = None,
         interface: str = "eth0",
         resolv_conf: str | PathLike[str] | None = None,
         reach: Literal["network", "outside", "hosts"] = "outside",
@@ -397,6 +399,8 @@ class BlockingMethods:
         :param pid: A process in that namespace.
         :param fd: An open descriptor of that namespace.
         :param tap: Create a tap for a virtual machine, which configures itself with the result.
+        :param owner: The user who may open a new tap, by name or number. Default: only root.
+        :param queues: The number of queues with which the machine's monitor opens a new tap. Default: 1.
         :param interface: The name of the interface in the guest.
         :param resolv_conf: Write the guest's name servers into this file. The path must have no symbolic link.
         :param reach: `network`: only containers and their names. `outside`: also the outside, with the LAN. `hosts`:

@@ -123,6 +123,58 @@ def test_a_tap_stays_for_its_machine_and_goes_with_its_lease(host):
     assert host.links() == []
 
 
+OPEN_TAP = """
+import fcntl, os, struct, sys
+name, user, queues = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
+devices = [os.open("/dev/net/tun", os.O_RDWR) for _ in range(queues)]
+os.setuid(user)
+for device in devices:
+    fcntl.ioctl(device, 0x400454CA, struct.pack("16sH22x", name.encode(), 0x5102 if queues > 1 else 0x5002))
+"""
+
+
+def can_open(host, guest, user, queues=1):
+    """Open a tap as the monitor of a virtual machine does."""
+    command = [*host.inside, sys.executable, "-IS", "-c", OPEN_TAP, guest.host_interface, str(user), str(queues)]
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+def test_only_root_and_its_owner_open_a_tap_with_the_queues_that_it_was_made_for(host):
+    plain = host.client.connect_guest(host.client.allocate("plain"), tap=True)
+    named = host.client.connect_guest(host.client.allocate("named"), tap=True, owner="nobody", queues=1)
+    wide = host.client.connect_guest(host.client.allocate("wide"), tap=True, owner=3_000_000_000, queues=4)
+
+    assert (can_open(host, plain, 0), can_open(host, plain, 65534)) == (True, False)
+    assert (can_open(host, named, 65534), can_open(host, named, 1234)) == (True, False)
+    assert (can_open(host, wide, 3_000_000_000, 4), can_open(host, wide, 65534, 4)) == (True, False)
+
+
+def test_a_tap_keeps_its_owner_and_its_queues(host):
+    lease = host.client.allocate("vm")
+    guest = host.client.connect_guest(lease, tap=True, owner=1234, queues=4)
+
+    assert host.client.connect_guest(lease, tap=True) == guest
+    assert host.client.connect_guest(lease, tap=True, owner=1234, queues=2) == guest
+    with pytest.raises(InUseError, match="belongs to the user 1234"):
+        host.client.connect_guest(lease, tap=True, owner=0)
+    with pytest.raises(InUseError, match="made for several queues"):
+        host.client.connect_guest(lease, tap=True, queues=1)
+
+    assert can_open(host, guest, 1234, 4)
+
+
+def test_a_tap_of_the_release_before_stays_as_it_is(host):
+    lease = host.client.allocate("vm")
+    name = f"vethr{lease.number[-10:]}"
+    host.sh(f"ip tuntap add {name} mode tap; ip link set {name} address 02:11:22:33:44:55")
+
+    host.client.connect_guest(lease, tap=True, owner=1234)
+
+    details = host.sh(f"ip -details link show {name}")
+    assert "02:11:22:33:44:55" in details
+    assert " user " not in details
+
+
 def test_a_repeated_call_keeps_the_link_and_adds_what_is_missing(host):
     lease, namespace = host.start_guest("web")
     before = shell(namespace, "ip -oneline link show eth0")
@@ -315,6 +367,13 @@ def test_places_where_no_guest_can_be_are_refused_without_a_link(host, tmp_path)
         (lease, {"netns": taken, "tap": True}, RequestError, "exactly one of"),
         (lease, {"tap": True, "reach": "all"}, RequestError, "reach is network, outside or hosts: not 'all'"),
         (lease, {"tap": True, "reach": None}, ArgumentTypeError, "reach"),
+        (lease, {"netns": taken, "owner": 0}, RequestError, "only with tap=True"),
+        (lease, {"netns": taken, "queues": 2}, RequestError, "only with tap=True"),
+        (lease, {"tap": True, "owner": "no-such-user"}, RequestError, "there is no user 'no-such-user'"),
+        (lease, {"tap": True, "owner": -1}, RequestError, "a number from 0 to"),
+        (lease, {"tap": True, "owner": True}, ArgumentTypeError, "owner"),
+        (lease, {"tap": True, "queues": 0}, RequestError, "queues is a number from 1 to 256"),
+        (lease, {"tap": True, "queues": "4"}, ArgumentTypeError, "queues"),
         (lease, {}, RequestError, "exactly one of"),
     ]
 

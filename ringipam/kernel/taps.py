@@ -1,0 +1,43 @@
+"""Taps for virtual machines. Only the ioctls of /dev/net/tun can make one (linux/if_tun.h)."""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import struct
+from typing import NamedTuple
+
+from ringipam.kernel.netlink import attributes, number_in
+
+TUNSETIFF, TUNSETPERSIST, TUNSETOWNER = 0x400454CA, 0x400454CB, 0x400454CC
+TAP_WITHOUT_HEADERS = 0x0002 | 0x1000
+MULTI_QUEUE = 0x0100
+ONLY_NEW = 0x8000
+OWNER_ATTRIBUTE, MULTI_QUEUE_ATTRIBUTE = 1, 7
+QUEUES_MAX = 256
+ROOT, USER_MAX = 0, 2**32 - 2
+
+
+class Tap(NamedTuple):
+    """Who can open a tap, and how."""
+
+    owner: int | None
+    """The user who may open it beside root. Without one, most kernels let every user open it."""
+    is_multi_queue: bool
+    """The kernel refuses a monitor that asks for the other sort."""
+
+
+def read_tap(settings: bytes) -> Tap:
+    """Read the settings that netlink tells of a link of the kind `tun`."""
+    told = attributes(settings, 0)
+    owner = number_in(told, OWNER_ATTRIBUTE) if OWNER_ATTRIBUTE in told else None
+    return Tap(owner, bool(number_in(told, MULTI_QUEUE_ATTRIBUTE)))
+
+
+def add_tap(name: str, owner: int, *, is_multi_queue: bool) -> None:
+    """Create a tap that stays when no program has it open. If the caller dies, no tap stays without its owner."""
+    flags = TAP_WITHOUT_HEADERS | ONLY_NEW | (MULTI_QUEUE if is_multi_queue else 0)
+    with open("/dev/net/tun", "r+b", buffering=0) as device:
+        fcntl.ioctl(device, TUNSETIFF, struct.pack("=16sH22x", name.encode(), flags))
+        fcntl.ioctl(device, TUNSETOWNER, ctypes.c_int(owner).value)  # Python passes a signed number
+        fcntl.ioctl(device, TUNSETPERSIST, 1)
