@@ -379,6 +379,7 @@ class BlockingMethods:
         interface: str = "eth0",
         resolv_conf: str | PathLike[str] | None = None,
         reach: Literal["network", "outside", "hosts"] = "outside",
+        ports: Mapping[int, int] | Mapping[str, int] | Mapping[int | str, int] | None = None,
     ) -> Guest:
         """Give a guest an interface with the addresses of its leases, and connect it to the cluster and the outside.
 
@@ -404,7 +405,9 @@ class BlockingMethods:
         :param interface: The name of the interface in the guest.
         :param resolv_conf: Write the guest's name servers into this file. The path must have no symbolic link.
         :param reach: `network`: only containers and their names. `outside`: also the outside, with the LAN. `hosts`:
-            also the services of the hosts, and those of their cloud."""
+            also the services of the hosts, and those of their cloud.
+        :param ports: Ports of the host that lead to ports of the guest, such as `{8080: 80, "53/udp": 53}`. They
+            replace the ports of an earlier call. A port that is taken raises InUseError."""
 
     def disconnect_guest(self, lease: Lease | Sequence[Lease]) -> None:
         """Remove the link of a guest, with all its addresses. The leases stay. It does nothing if there is no link.

@@ -1,0 +1,109 @@
+"""The rules for published ports, in the language of nftables. It does no I/O.
+
+The rules never change. Each port is an element of some named sets. They are declared with `typeof`, as an old `nft`
+crashes beside a set that a new one has declared with `type`.
+
+The kernel routes no packet with 127.0.0.1 over a link. The setting `route_localnet` would allow it, but would also open
+the host's loopback to the guest after a flush of the rules. So such a packet has the gateway's address while it is
+routed.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable, Iterator
+
+from ringipam.features.guests.table import GUESTS
+from ringipam.kernel.guests import GATEWAYS
+from ringipam.kernel.netlink import pack_address, read_address
+from ringipam.kernel.nftables import PROTOCOLS
+from ringipam.kernel.own_table import members
+from ringipam.kernel.ports import LOOPBACK, Published
+from ringipam.kernel.set_table import Element
+from ringipam.model.address import address_text, family_of
+
+NUMBERS = {"tcp": socket.IPPROTO_TCP, "udp": socket.IPPROTO_UDP}
+PORT = "meta l4proto . th dport"
+WITH_PORTS = "meta l4proto { tcp, udp }"
+GATEWAY = address_text(GATEWAYS[4])
+SPARED = {4: "{ 127.0.0.0/8, 169.254.0.0/16 }", 6: "{ ::1, fe80::/10 }"}
+"""Name servers listen at such addresses, also beside a guest with port 53."""
+SETS = {
+    "targets4": ("map", f"{PORT} : ip daddr . th dport"),
+    "targets6": ("map", f"{PORT} : ip6 daddr . th dport"),
+    "at_loopback": ("set", PORT),
+    "to_itself4": ("set", "ip saddr . ip daddr"),
+    "to_itself6": ("set", "ip6 saddr . ip6 daddr"),
+}
+
+
+def elements_of(ports: Iterable[Published]) -> set[Element]:
+    """The ports of one guest share an element."""
+    found = set()
+    for port, address, inner in ports:
+        family = family_of(address)
+        key = NUMBERS[port.protocol].to_bytes(1), port.number.to_bytes(2)
+        guest = pack_address(address)
+        found.add(Element(f"targets{family}", key, (guest, inner.to_bytes(2))))
+        found.add(Element(f"to_itself{family}", (guest, guest)))
+        if family == 4:
+            found.add(Element("at_loopback", key))
+    return found
+
+
+def content(ports: Iterable[Published]) -> str:
+    elements = sorted(elements_of(ports))
+    lines = []
+    for name, (kind, fields) in SETS.items():
+        lines += [f"{kind} {name} {{", f"typeof {fields}"]
+        if texts := [_text(element) for element in elements if element.set_name == name]:
+            lines.append(f"elements = {members(texts)}")
+        lines.append("}")
+    for name, rules in _chains().items():
+        lines += [f"chain {name} {{", *rules, "}"]
+    return "\n".join(lines)
+
+
+def _chains() -> dict[str, list[str]]:
+    answers = f"iifgroup {GUESTS} ct direction reply ct status dnat"
+    return {
+        "arriving": ["type nat hook prerouting priority -101", *_translations()],
+        "from_this_host": [
+            "type nat hook output priority -101",
+            *_translations(),
+            f"{WITH_PORTS} ip saddr {GATEWAY} ip daddr {LOOPBACK} dnat ip to {PORT} map @targets4",
+        ],
+        "sources": [
+            "type nat hook postrouting priority 97",  # before other tables, which keep the source among containers
+            f"oifgroup {GUESTS} ct original ip saddr {LOOPBACK} snat ip to {GATEWAY}",
+            *(f"{ip} saddr . {ip} daddr @to_itself{family} masquerade" for family, ip in PROTOCOLS.items()),
+        ],
+        "from_loopback": [
+            "type filter hook output priority -150",
+            # An answer to another program may have a published port as its destination, by chance.
+            f"ip saddr {LOOPBACK} ip daddr {LOOPBACK} ct direction original {PORT} @at_loopback ip saddr set {GATEWAY}",
+        ],
+        "before_routing": [
+            "type filter hook prerouting priority -99",
+            f"{answers} ip daddr {LOOPBACK} ip daddr set {GATEWAY}",
+        ],
+        "to_loopback": [
+            "type filter hook input priority 150",
+            f"{answers} ip saddr {LOOPBACK} ip daddr {GATEWAY} ip daddr set {LOOPBACK}",
+        ],
+    }
+
+
+def _translations() -> Iterator[str]:
+    for family, ip in PROTOCOLS.items():
+        to_this_host = f"{ip} daddr != {SPARED[family]} fib daddr type local"
+        yield f"{WITH_PORTS} {to_this_host} dnat {ip} to {PORT} map @targets{family}"
+
+
+def _text(element: Element) -> str:
+    return " : ".join(" . ".join(map(_field_text, fields)) for fields in (element.key, element.data) if fields)
+
+
+def _field_text(field: bytes) -> str:
+    is_number = len(field) <= 2
+    return str(int.from_bytes(field)) if is_number else address_text(read_address(field))

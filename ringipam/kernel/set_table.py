@@ -1,0 +1,130 @@
+"""A table of the daemon whose named sets change often (linux/netfilter/nf_tables.h).
+
+`nft` writes the whole table, which takes longer with each element. Single elements change by netlink, in a fraction of
+a millisecond. The kernel's messages tell whether another program has touched the table, so it is never listed again.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import struct
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+from ringipam.kernel.netlink import (
+    CREATE,
+    HEADER,
+    RECEIVE_BYTES,
+    REQUEST,
+    Changes,
+    Netlink,
+    attribute,
+    ignoring,
+    nested,
+)
+from ringipam.kernel.nftables import NETLINK_NETFILTER, RULES
+from ringipam.kernel.own_table import OwnTable
+
+BEGIN, END = 0x10, 0x11
+GET_TABLE, NEW_ELEMENT, DELETE_ELEMENT = 0xA01, 0xA0C, 0xA0E
+OF_NFTABLES, INET = bytes((0, 0, 0, 10)), bytes((1, 0, 0, 0))
+"""struct nfgenmsg, for the ends of a transaction and for its messages."""
+TABLE, SET, ELEMENTS = 1, 2, 3
+ELEMENT = 1
+KEY, DATA = 1, 2
+VALUE = 1
+TRIES = 5
+REGISTER_BYTES = 4
+"""Each field of a key or a value is filled up to a multiple of this."""
+
+
+class Element(NamedTuple):
+    """An element of a named set or map. Its fields are in the byte order of the network."""
+
+    set_name: str
+    key: tuple[bytes, ...]
+    data: tuple[bytes, ...] = ()
+
+
+def has_table(name: str) -> bool:
+    """It runs no program. Raises OSError."""
+    with Netlink(NETLINK_NETFILTER) as netlink, ignoring(errno.ENOENT):
+        return bool(netlink.ask(GET_TABLE, INET + attribute(TABLE, _terminated(name))))
+    return False
+
+
+class SetTable(Changes):
+    """Its descriptor is readable after a change of nftables. Each method raises OSError, and all but `any` block."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(RULES, NETLINK_NETFILTER)
+        self._name = name
+        # It stays open, as the kernel waits for all processors when a socket is closed after a transaction.
+        self._writer = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
+        self._writer.bind((0, 0))
+
+    def __exit__(self, *error: object) -> None:
+        self._writer.close()
+        super().__exit__(*error)
+
+    def any(self) -> bool:
+        """Return whether another program may have changed the table since the last call, or since `write`."""
+        writers = self._writers()
+        return writers is None or bool(writers - {self._writer.getsockname()[0]})
+
+    def write(self, content: str) -> None:
+        """Replace the table. "" deletes it."""
+        for _ in range(TRIES):
+            self._receive()
+            OwnTable(self._name).keep(content)
+            writers = self._writers()
+            if writers is None:  # the messages about a large table do not fit into the socket
+                if has_table(self._name) == bool(content):
+                    return
+            elif len(writers) <= 1:
+                return
+        raise OSError("another program keeps changing the table")
+
+    def _writers(self) -> set[int] | None:
+        """Return the sockets that have changed the table since the last call, or None if messages were lost."""
+        if (received := self._receive()) is None:
+            return None
+        return {HEADER.unpack_from(data)[4] for data in received if _terminated(self._name) in data}
+
+    def change(self, removed: Iterable[Element], added: Iterable[Element]) -> None:
+        """Make all of these changes, or none."""
+        batch = [
+            _message(BEGIN, OF_NFTABLES),
+            *(_message(DELETE_ELEMENT, self._body(element._replace(data=()))) for element in removed),
+            *(_message(NEW_ELEMENT, self._body(element), CREATE) for element in added),
+            _message(END, OF_NFTABLES),
+        ]
+        self._writer.send(b"".join(batch))
+        code = 0
+        with suppress(BlockingIOError):  # the kernel has done the work during `send`, and answers only with errors
+            while True:
+                (code,) = struct.unpack_from("=i", self._writer.recv(RECEIVE_BYTES), HEADER.size)
+        if code:
+            raise OSError(-code, os.strerror(-code))
+
+    def _body(self, element: Element) -> bytes:
+        fields = nested(KEY, _value(element.key))
+        if element.data:
+            fields += nested(DATA, _value(element.data))
+        names = attribute(TABLE, _terminated(self._name)) + attribute(SET, _terminated(element.set_name))
+        return INET + names + nested(ELEMENTS, nested(ELEMENT, fields))
+
+
+def _value(fields: Iterable[bytes]) -> bytes:
+    return attribute(VALUE, b"".join(field.ljust(REGISTER_BYTES, b"\0") for field in fields))
+
+
+def _message(kind: int, body: bytes, flags: int = 0) -> bytes:
+    return HEADER.pack(HEADER.size + len(body), kind, REQUEST | flags, 0, 0) + body
+
+
+def _terminated(name: str) -> bytes:
+    return name.encode() + b"\0"

@@ -1,0 +1,194 @@
+"""A port of the host leads to a guest for as long as the guest has its link."""
+
+import signal
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+from daemons import until, warnings
+from guest_hosts import RANGES, GuestHost, udp_in
+from lab import Lab
+
+from ringipam import InUseError, RequestError
+from ringipam.client.ports import ports_in
+from ringipam.kernel.namespaces import inside, remove_namespace
+from ringipam.kernel.ports import PORTS_MAX
+
+pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip"), pytest.mark.feature("routes", "dns")]
+HOST, HOST6, LOOPBACK = "192.168.77.1", "fd77::1", "127.0.0.1"
+OPTIONS = "--dns", "--dns-upstream", "192.168.77.2", "--docker-api", "none"
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    """A host that has forwarded nothing, and a machine of its LAN without a route to guests."""
+    with Lab(tmp_path_factory.mktemp("ports"), 2, *RANGES, host_type=GuestHost) as lab:
+        for host in lab.hosts:
+            host.sh(f"ip address add fd77::{host.number}/64 dev br0 nodad")
+        lab.hosts[0].sh("sysctl -qw net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0")
+        lab.hosts[0].launch(*OPTIONS)
+        yield lab
+
+
+@pytest.fixture
+def host(lab):
+    return lab.hosts[0]
+
+
+@pytest.fixture
+def lan(lab):
+    return lab.hosts[1].namespace
+
+
+def start(host, holder, ports, **options):
+    """Return the leases and the namespace of a guest with both families."""
+    leases = host.client.allocate_all(holder, RANGES)
+    namespace = host.new_namespace()
+    host.client.connect_guest(leases, netns=namespace, ports=ports, **options)
+    return leases, namespace
+
+
+def serving(namespace, port):
+    server = inside(namespace, lambda: socket.create_server(("", port), family=socket.AF_INET6, dualstack_ipv6=True))
+    server.settimeout(5)
+    return server
+
+
+def call(namespace, address, port, server):
+    """Return the source that the server has seen, or None if the port does not lead there."""
+    with suppress(OSError), inside(namespace, lambda: socket.create_connection((address, port), 3)) as client:
+        accepted, source = server.accept()
+        with accepted:
+            accepted.sendall(b"hello")
+            assert client.recv(8) == b"hello"
+        return source[0].removeprefix("::ffff:")
+    return None
+
+
+def table(host):
+    return host.sh("nft list table inet ringipam-6783-ports 2>/dev/null || true")
+
+
+def test_a_port_works_from_the_lan_the_host_its_loopback_and_guests_and_ends_with_the_link(host, lan):
+    _, neighbour = start(host, "neighbour", {8079: 80})
+    leases, guest = start(host, "web", {8080: 80})
+
+    with serving(guest, 80) as server:
+        assert call(lan, HOST, 8080, server) == "192.168.77.2"
+        assert call(host.namespace, LOOPBACK, 8080, server) == "169.254.1.1"
+        for caller in host.namespace, guest, neighbour:
+            assert call(caller, HOST, 8080, server)
+        for caller in lan, host.namespace, guest, neighbour:
+            until("IPv6 works too", lambda caller=caller: call(caller, HOST6, 8080, server))
+
+    host.client.disconnect_guest(leases)
+    until("the port has ended", lambda: "8080" not in table(host))
+    with serving(host.namespace, 8080) as program:
+        assert call(lan, HOST, 8080, program)
+    assert "cannot" not in warnings(host)
+
+
+def test_a_taken_port_is_refused_and_nothing_changes(host, lan):
+    start(host, "first", {8100: 80})
+    leases, guest = start(host, "second", {8101: 80})
+    before = host.sh("ip -oneline link | grep -o 'group [0-9]*\\|altname [^ ]*'"), table(host)
+
+    with pytest.raises(InUseError, match="the port 8100/tcp is published for the guest at vethr") as refused:
+        start(host, "third", {8099: 80, 8100: 80})
+    with serving(host.namespace, 8102), pytest.raises(InUseError, match="a program of this host has the port 8102/tcp"):
+        host.client.connect_guest(leases, netns=guest, ports={8099: 80, 8102: 80}, reach="hosts")
+
+    assert refused.value.details["port"] == "8100/tcp"
+    assert (host.sh("ip -oneline link | grep -o 'group [0-9]*\\|altname [^ ]*'"), table(host)) == before
+
+
+def test_of_concurrent_calls_for_a_port_one_gets_it(host):
+    guests = [(host.client.allocate(f"rival{number}"), host.new_namespace()) for number in range(4)]
+    links = len(host.links())
+
+    def gets_it(guest):
+        with suppress(InUseError):
+            return host.client.connect_guest(guest[0], netns=guest[1], ports={8110: 80, 8111: 81})
+        return None
+
+    with ThreadPoolExecutor(len(guests)) as threads:
+        assert len(list(filter(None, threads.map(gets_it, guests)))) == 1
+    assert len(host.links()) == links + 1
+
+
+def test_a_repeated_call_keeps_or_replaces_the_ports_also_of_an_offline_guest(host, lan):
+    leases, guest = start(host, "changing", {8200: 80, 8201: 80}, reach="network")
+
+    with serving(guest, 80) as old, serving(guest, 81) as new:
+        host.client.connect_guest(leases, netns=guest, reach="network")
+        assert call(lan, HOST, 8201, old)
+        host.client.connect_guest(leases, netns=guest, reach="network", ports={"8200/tcp": 81})
+        assert call(lan, HOST, 8200, new)
+        assert not call(lan, HOST, 8201, old)
+        host.client.connect_guest(leases, netns=guest, ports={})
+        assert not call(lan, HOST, 8200, new)
+
+
+def test_a_steady_flow_of_udp_follows_its_port_beside_the_name_server(host, lan):
+    def arrives(sender, server):
+        sender.sendto(b"question", (HOST, 53))
+        with suppress(TimeoutError):
+            return server.recv(16)
+        return None
+
+    with udp_in(lan, "0.0.0.0") as sender:
+        for holder in "resolver", "successor":
+            sender.sendto(b"early", (HOST, 53))
+            _, guest = start(host, holder, {"53/udp": 5353})
+            with udp_in(guest, "0.0.0.0", 5353) as server, udp_in(host.namespace, LOOPBACK) as local:
+                local.sendto(b"question", (LOOPBACK, 53))
+                server.sendto(b"answer", server.recvfrom(16)[1])
+                assert local.recvfrom(16) == (b"answer", (LOOPBACK, 53))
+                server.settimeout(0.1)
+                until("the flow arrives", lambda server=server: arrives(sender, server))
+            host.client.release(holder)
+
+
+def test_a_connection_on_loopback_may_have_a_published_port_as_its_source(host):
+    start(host, "high", {40000: 80})
+
+    def connect():
+        return socket.create_connection((LOOPBACK, 8300), 3, source_address=(LOOPBACK, 40000))
+
+    with serving(host.namespace, 8300), inside(host.namespace, connect) as client:
+        assert client.getpeername() == (LOOPBACK, 8300)
+
+
+def test_the_c_library_lists_a_link_with_the_most_ports(host):
+    start(host, "many", {port: port for port in range(50000, 50000 + PORTS_MAX)})
+
+    assert {name for _, name in inside(host.namespace, socket.if_nameindex)} >= set(host.links())
+
+
+def test_a_port_returns_after_a_flush_and_outlasts_the_daemon_but_not_its_guest(host, lan):
+    _, lasting = start(host, "lasting", {8400: 80})
+    _, ending = start(host, "ending", {8401: 80})
+
+    with serving(lasting, 80) as server:
+        for flush in "flush ruleset", "flush map inet ringipam-6783-ports targets4":
+            host.sh(f"nft {flush}")
+            until("the port is back", lambda: call(lan, HOST, 8400, server))
+        host.stop(signal.SIGKILL)
+        assert call(lan, HOST, 8400, server)
+        links = len(host.links())
+        remove_namespace(ending)
+        host.containers.remove(ending)
+        until("the link is gone", lambda: len(host.links()) < links)
+        host.launch(*OPTIONS)
+        assert "8401" not in table(host)
+        assert call(host.namespace, LOOPBACK, 8400, server)
+
+
+@pytest.mark.parametrize(
+    "ports",
+    [[8080], {0: 80}, {65536: 80}, {80: 0}, {80: "80"}, {"80/sctp": 80}, {True: 80}, {80: 80, "80/tcp": 81}],
+)
+def test_wrong_ports_are_refused(ports):
+    with pytest.raises(RequestError, match="ports"):
+        ports_in(ports)
