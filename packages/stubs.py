@@ -62,6 +62,7 @@ WIDER = {
     "listen": "str | Address | None",
     "advertise": "str | Address | None",
     "dns_listen": "str | Address",
+    "dns_upstream": "str | Address | Iterable[str | Address]",
     "dhcp": f"{PATH} | None",
     "commands": "Mapping[str, str]",
 }

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,7 +20,8 @@ from ringipam.errors import NotReadyError, RequestError
 from ringipam.host.journal import RecentLines
 from ringipam.log import get_logger
 from ringipam.model.arguments import as_flag, wrong_type
-from ringipam.model.config import Config
+from ringipam.model.config import ARGUMENTS, Config
+from ringipam.model.flags import naming_arguments
 from ringipam.model.options import FOR_RUNTIMES, options_in_use
 from ringipam.node.environment import Environment
 from ringipam.node.thread import TrioThread
@@ -115,8 +116,11 @@ async def _hosting(config: Config, runtimes: bool, journal: RecentLines) -> Asyn
         ignored = [] if runtimes else options_in_use(config, FOR_RUNTIMES)
         if not runtimes:
             config = replace(config, docker_plugin=NONE, docker_api=NONE, watch=("none",))
-        assembly = open_assembly(for_this_host(config), ENVIRONMENT, journal, is_service=False, serves_cni=runtimes)
-        async with assembly as host:
+        async with AsyncExitStack() as stack:
+            with naming_arguments(ARGUMENTS):
+                config = for_this_host(config)
+                assembly = open_assembly(config, ENVIRONMENT, journal, is_service=False, serves_cni=runtimes)
+                host = await stack.enter_async_context(assembly)
             if ignored:
                 warning = f"open_host ignores {', '.join(ignored)}: to serve container engines, give runtimes=True"
                 logger.warning("%s", warning)

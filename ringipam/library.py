@@ -10,7 +10,8 @@ from ringipam import features
 from ringipam.api.node import Node
 from ringipam.host import open_network
 from ringipam.model.arguments import wrong_type
-from ringipam.model.config import Config
+from ringipam.model.config import ARGUMENTS, Config
+from ringipam.model.flags import naming_arguments
 from ringipam.model.networks import TAG
 from ringipam.model.options import FOR_WHOLE_HOSTS, options_in_use
 from ringipam.node import node
@@ -48,7 +49,9 @@ async def open_node(
 @asynccontextmanager
 async def _looking_around(config: Config, environment: Environment, log: Log) -> AsyncIterator[node.Node]:
     opened = node.open_node(_for_addresses_only(config), environment, log, features.rules())
-    async with opened as running, AsyncExitStack() as stack:
+    async with AsyncExitStack() as stack:
+        with naming_arguments(ARGUMENTS):
+            running = await stack.enter_async_context(opened)
         running.restrict = _for_addresses_only
         ignored = options_in_use(config, FOR_WHOLE_HOSTS)
         if TAG in config.tags:

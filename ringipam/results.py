@@ -256,7 +256,7 @@ class KeptDict(TypedDict):
 class GroupDict(TypedDict):
     group: str
     addresses: list[str]
-    mode: str
+    mode: Literal["majority", "available"]
     host: str
     """Empty if it is on no host."""
     since: str | None
@@ -496,7 +496,7 @@ class PeerDict(TypedDict):
     name: str
     uid: str
     address: str
-    state: str
+    state: Literal["alive", "suspect", "dead", "leaving", "left", "removed"]
     owned: int
     free: int
     ranges: list[ShareDict]
@@ -575,7 +575,7 @@ class RouteDict(TypedDict):
 
 
 class RoutesDict(TypedDict):
-    mode: str
+    mode: Literal["direct", "export", "off"]
     routes: list[RouteDict]
     problems: list[str]
     """What the daemon cannot change on its host, and what to do."""
@@ -794,7 +794,7 @@ class StatusDict(TypedDict):
     serving: bool
     """Whether an allocation would succeed now."""
     leases: int
-    routes: str
+    routes: Literal["direct", "export", "off"]
     copies: CopiesDict
     peers: HealthDict
     pending: list[PendingDict]

@@ -6,10 +6,14 @@ from msgspec import UNSET, UnsetType, field
 
 from ringipam.api.fields import DryRun, Text, Timeout
 from ringipam.api.leases import LeaseReport
-from ringipam.api.request import Json, Outer, Report, Request, about, served
+from ringipam.api.request import Answer, Ask, Json, Outer, Report, Request, Verb, about, served
+from ringipam.errors import NotReadyError
 from ringipam.model.address import Address, Cidr, Network, parse_range, parse_span
 from ringipam.model.config import peer_endpoint
 from ringipam.model.plan import Plan, read_plan
+
+FORMING_MS = 15_000
+"""How long a change waits for the first ring. Clients wait longer than that for any answer."""
 
 DropLeases = Annotated[bool, Outer("Release all leases of this host, as their containers are gone.")]
 Documents = Annotated[Json, about("The documents of the file, as JSON.")]
@@ -20,6 +24,17 @@ class Prime(Request[None], frozen=True):
     """Form the ring now if there is none, and wait for it."""
 
     timeout_ms: Timeout
+
+
+async def with_a_ring(ask: Ask, change: Verb, timeout_ms: int = FORMING_MS) -> Answer:
+    """Send a change that all hosts share. If there is no ring yet, form it first, as an allocation does."""
+    try:
+        return await ask(change)
+    except NotReadyError as error:
+        if not error.details.get("needs_ring"):
+            raise
+    await ask(Prime(min(timeout_ms, FORMING_MS)))
+    return await ask(change)
 
 
 @served("POST /v1/peers", "connect", "admin")
@@ -122,6 +137,9 @@ class AddRange(Request[AddedReport], frozen=True):
     range: Annotated[Cidr, Outer("As a CIDR.", parse_range, str, parameter="new", also=Network)]
     timeout_ms: Timeout
 
+    async def send(self, ask: Ask) -> Answer:
+        return await with_a_ring(ask, self, self.timeout_ms)
+
 
 class ResolvedReport(Report):
     resolved: list[str]
@@ -186,3 +204,6 @@ class Apply(Request[ChangesReport], frozen=True):
     dry_run: DryRun = False
     routed: frozenset[int] = frozenset()
     """The virtual addresses of the plan that are taken according to the routing table. The daemon adds them."""
+
+    async def send(self, ask: Ask) -> Answer:
+        return await with_a_ring(ask, self)

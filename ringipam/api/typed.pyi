@@ -95,7 +95,8 @@ class AsyncMethods:
     ) -> results.ChangedNetworkDict:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
-        Without `subnet`, it raises NotReadyError if a host is silent.
+        It forms the ring if there is none. Without `subnet`, it raises NotReadyError if a host is silent. Its `details`
+        have the `hosts`, and a `subnet` with which the call would go on.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.
@@ -265,7 +266,8 @@ class AsyncMethods:
         """Remove a network, with the pool of its name.
 
         It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
-        The error has `only_gateways` if only gateways of Docker are left. Their release takes a moment.
+        The error has the `leases` or the `hosts`, and `only_gateways` if only gateways of Docker are left. Their
+        release takes a moment.
 
         :param name: The name of the network."""
 
@@ -611,7 +613,8 @@ class BlockingMethods:
     ) -> results.ChangedNetworkDict:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
-        Without `subnet`, it raises NotReadyError if a host is silent.
+        It forms the ring if there is none. Without `subnet`, it raises NotReadyError if a host is silent. Its `details`
+        have the `hosts`, and a `subnet` with which the call would go on.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.
@@ -779,7 +782,8 @@ class BlockingMethods:
         """Remove a network, with the pool of its name.
 
         It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
-        The error has `only_gateways` if only gateways of Docker are left. Their release takes a moment.
+        The error has the `leases` or the `hosts`, and `only_gateways` if only gateways of Docker are left. Their
+        release takes a moment.
 
         :param name: The name of the network."""
 
@@ -902,7 +906,7 @@ class Config(config.Config):
         dns: bool = False,
         dns_domain: str = "ringipam.internal",
         dns_listen: str | Address = "169.254.53.53:53",
-        dns_upstream: tuple[str, ...] = (),
+        dns_upstream: str | Address | Iterable[str | Address] = (),
         kubernetes_peers: bool = False,
         kubernetes_remove_deleted: bool = False,
         kubernetes_account: str | PathLike[str] = ...,

@@ -4,19 +4,19 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Annotated, Literal, Self
 
-from msgspec import UNSET, Meta, UnsetType
+from msgspec import UNSET, UnsetType
 
 from ringipam.api.fields import AddressField
 from ringipam.api.leases import LeaseReport
 from ringipam.api.request import Report, Request, about, served
 from ringipam.model.address import Range, address_text
 from ringipam.model.closed import Closed
-from ringipam.model.config import ROUTES
+from ringipam.model.config import RouteMode
 from ringipam.model.lease import Lease
 from ringipam.model.times import time_text
 
-RouteMode = Annotated[str, Meta(extra_json_schema={"enum": list(ROUTES)})]
 NodeState = Literal["ready", "idle", "electing", "no_space", "left", "fenced", "refusing"]
+PeerState = Literal["alive", "suspect", "dead", "leaving", "left", "removed"]
 RangeState = Annotated[Closed, about("Only for a range that the cluster is leaving.")] | UnsetType
 
 
@@ -105,7 +105,7 @@ class ShowRing(Request[RingReport], frozen=True):
 
 class PeerReport(NameReport):
     address: str
-    state: str
+    state: PeerState
     owned: int
     free: int
     ranges: list[ShareReport]

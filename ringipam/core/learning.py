@@ -19,6 +19,11 @@ WAIT_MS, LOOK_MS = 10_000, 100
 Handler = Callable[[int, Any], None]
 
 
+def check_has_ring(part: Part) -> None:
+    if not part.possession.cluster:
+        raise NotReadyError("there is no ring yet: `ringipam prime` or the method `prime` forms it", needs_ring=True)
+
+
 def check_has_learned(part: Part) -> None:
     if not part.possession.complete() or part.history.on_hold:
         raise NotReadyError("this host is still learning the ring from its members: see `ringipam status`")

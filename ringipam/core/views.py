@@ -20,6 +20,7 @@ from ringipam.api.views import (
     NodeState,
     PeerReport,
     PeersReport,
+    PeerState,
     RangeReport,
     RingReport,
     ShareReport,
@@ -67,6 +68,15 @@ from ringipam.model.names import names_text
 from ringipam.model.times import SILENT_S
 
 S = TypeVar("S", bound=ShareReport)
+
+PEER_STATES: dict[Health | Standing, PeerState] = {
+    Health.ALIVE: "alive",
+    Health.SUSPECT: "suspect",
+    Health.DEAD: "dead",
+    Standing.LEAVING: "leaving",
+    Standing.LEFT: "left",
+    Standing.REMOVED: "removed",
+}
 
 
 class Views(Part):
@@ -543,8 +553,8 @@ def _addresses_of(lease: Lease) -> str:
     return str(lease.block if lease.class_ == BLOCK else lease.address)
 
 
-def _state_of(member: Member) -> str:
-    return (member.health if member.standing is Standing.MEMBER else member.standing).name.lower()
+def _state_of(member: Member) -> PeerState:
+    return PEER_STATES[member.health if member.standing is Standing.MEMBER else member.standing]
 
 
 def _name(peer: str) -> tuple[str, str]:

@@ -13,7 +13,7 @@ from enum import Enum
 from grp import getgrnam
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, get_type_hints
+from typing import Any, Literal, get_type_hints
 
 from msgspec import ValidationError, convert
 
@@ -31,6 +31,7 @@ from ringipam.model.address import (
     to_address,
 )
 from ringipam.model.arguments import as_flag, as_integer, as_number, as_path, as_text, as_text_mapping, as_texts
+from ringipam.model.flags import naming_arguments, with_flags_only
 from ringipam.model.names import TAGS_MAX, check_name, check_tags, is_dns_name
 from ringipam.model.text import place_in_toml, probably_meant, read_text, toml_problem, typed
 
@@ -52,7 +53,8 @@ OLDER_THAN_S = 60.0
 """Default minimum age of the leases that `reconcile` releases."""
 OLDER_THAN_S_MAX = 366 * 86_400.0
 COPIES_MAX = 9
-ROUTES = ("direct", "export", "off")
+RouteMode = Literal["direct", "export", "off"]
+ROUTES: tuple[RouteMode, ...] = ("direct", "export", "off")
 DHCP_NOTE = "dhcp-hostsdir"
 """This file of the data directory names the directory in which the daemon has last written entries for dnsmasq."""
 DHCP_OWN = "own"
@@ -339,7 +341,8 @@ class Config:
             convert_to = CONVERTERS.get(hint.removesuffix(" | None"))  # a subclass may have fields of other types
             if convert_to and not (value is None and hint.endswith(" | None")):
                 object.__setattr__(self, setting.name, convert_to(setting.name, value))
-        self._check()
+        with naming_arguments(ARGUMENTS):
+            self._check()
 
     def _check(self) -> None:
         if re.match(r"https?:/", str(self.socket)):
@@ -517,6 +520,11 @@ class Config:
         return found
 
     @property
+    def route_mode(self) -> RouteMode:
+        """`off` without `routes`. A whole host has chosen its mode before it asks."""
+        return next((mode for mode in ROUTES if mode == self.routes), "off")
+
+    @property
     def has_credentials(self) -> bool:
         return bool(self.password_file or self.ca)
 
@@ -526,6 +534,9 @@ class Config:
             return self.listen
         host = "" if self.has_credentials or self.insecure else "127.0.0.1"
         return f"{host}:{PORT_DEFAULT}"
+
+
+ARGUMENTS = frozenset(setting.name for setting in fields(Config))
 
 
 def _name_server(text: str) -> tuple[str, int]:
@@ -569,7 +580,10 @@ def load_config(path: Path | None, options: Mapping[str, object]) -> Config:
     """
     files = [*sorted(additions(path).glob("[!.]*.toml")), path] if path else []
     settings = {name: value for file in files for name, value in read_settings(file).items()} | {**options}
-    return Config(**settings)  # type: ignore[arg-type]  # the parser or msgspec has checked the types
+    try:
+        return Config(**settings)  # type: ignore[arg-type]  # the parser or msgspec has checked the types
+    except RequestError as error:
+        raise with_flags_only(error) from None
 
 
 def additions(path: Path) -> Path:

@@ -597,7 +597,7 @@ async def test_a_node_issues_no_address_of_a_network_even_with_a_hand_written_ta
         await node.reconfigure(config)
 
         assert "ignores the tag ringipam.networks" in str((await node.status())["warnings"])
-        with pytest.raises(RequestError, match=r"for hosts with the tag ringipam\.networks"):
+        with pytest.raises(RequestError, match=r"left out of the networks, as .* in open_node"):
             await node.allocate("guest", pool="red")
 
 

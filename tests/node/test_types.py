@@ -23,6 +23,8 @@ CALLS = """
     address: str = lease.interface
     count: int = (AWAIT ipam.status())["peers"]["alive"]
     holder: str = (AWAIT ipam.why(lease.address))["leases"][0]["id"]
+    routes: Literal["direct", "export", "off"] = (AWAIT ipam.status())["routes"]
+    (AWAIT ipam.peers())["peers"][0]["state"] = "up"  # wrong
     AWAIT ipam.alocate("a")  # wrong
     AWAIT ipam.allocate(5)  # wrong
     AWAIT ipam.allocate("a", subnets="10.32.0.0/24")  # wrong
@@ -31,13 +33,16 @@ CALLS = """
     lease.ticket  # wrong
 """
 PROGRAM = f"""
-from ipaddress import ip_network
+from ipaddress import ip_address, ip_network
+from typing import Literal
 
 import ringipam
 
 version: str = ringipam.__version__
 config = ringipam.Config(ip_network("10.32.0.0/12"), data_dir="data", peers=["host2"])
 config.data_dir.exists()
+ringipam.Config(dns_upstream="10.9.0.53", tags=["a"], watch=[config.socket], exclude=ip_network("10.32.0.0/24"))
+ringipam.Config(dns_upstream=[ip_address("10.9.0.53"), "10.9.0.54"])
 ringipam.Config(copies="2")  # wrong
 ringipam.Clinet()  # wrong
 
@@ -84,6 +89,13 @@ def test_each_method_is_declared_with_its_parameters_and_a_docstring():
         of_node = () if name in ("connect_guest", "disconnect_guest", "metrics") else (ringipam.Node,)
         for kind in (ringipam.Client, ringipam.AsyncClient, *of_node):
             assert {*inspect.signature(getattr(kind, name)).parameters} == names, (kind, name)
+
+
+def test_no_state_is_plain_text_and_config_demands_no_tuple():
+    assert not re.findall(
+        r"\b(?:state|mode|routes): (?:NotRequired\[)?str\b", (ROOT / "ringipam/results.py").read_text()
+    )
+    assert "tuple[" not in (ROOT / "ringipam/api/typed.pyi").read_text().partition("class Config")[2]
 
 
 def checked(tmp_path, *command):

@@ -102,5 +102,5 @@ def _still_rests(verb: SingleRequest, address: int, seconds: str) -> RequestTime
     what = str(to_address(address))
     step = "try again later"
     if isinstance(verb, AllocateBlock):
-        what, step = f"an address of {verb.subnet}", "ask again at once, with --timeout 3600"
+        what, step = f"an address of {verb.subnet}", "ask again at once, with --timeout 3600 (timeout=3600)"
     return RequestTimeoutError(f"{what} had another user, who may not have stopped yet: {step} (waited {seconds})")

@@ -43,8 +43,10 @@ from ringipam.model.counts import count_text
 from ringipam.model.lease import (
     ACTIVE,
     BLOCK,
+    IN_DETAILS_MAX,
     STATIC,
     Lease,
+    for_details,
     holder_text,
     is_configured_spare,
     is_gateway_id,
@@ -66,6 +68,7 @@ PODS = (
     "pods of DaemonSets stay after a drain, so never use --drop-leases while this node runs. Instead, `kubectl drain`"
     " the node, switch it off, and run `ringipam remove-peer {} --off` on another node"
 )
+DROP = "--drop-leases (drop_leases=True)"
 LEASES_NAMED = 5
 LEFT = "this host has left the ring: stop its daemon; `ringipam rejoin` instead would make it a new member"
 
@@ -178,17 +181,19 @@ class Leaving(Part):
         if silent := self.former.unanswered(list(self.former.sought)):
             raise NotReadyError(
                 f"this host {still_asks(silent)}: bring {name_of(silent[0])} back. If nothing runs here any more, use"
-                " --drop-leases"
+                f" {DROP}",
+                hosts=list(map(name_of, silent)),
             )
         if named := self._after_reboot.named():
             raise RequestError(
                 f"this host still gets {named} back. First remove its old peer (see `ringipam status`). If these"
-                " holders are gone already, use --drop-leases"
+                f" holders are gone already, use {DROP}"
             )
         if lost := self.unleased.lost_leases:
             raise RequestError(
                 f"{address_text(min(lost))} is in use here without a lease: stop its holder (see `ringipam status`)."
-                " If the holder is gone already, use --drop-leases"
+                f" If the holder is gone already, use {DROP}",
+                addresses=list(map(address_text, sorted(lost)[:IN_DETAILS_MAX])),
             )
 
     def _check_lasting(self, verb: Leave) -> None:
@@ -205,12 +210,15 @@ class Leaving(Part):
                 self._has_warned = True
                 raise RequestError(
                     f"{has}, outside the ranges: see `ringipam status`. To forget all holders from another ring"
-                    f" ({len(brought)}), repeat the command with --drop-leases"
+                    f" ({len(brought)}), repeat the request with {DROP}",
+                    leases=for_details(brought),
                 )
 
     def _too_late(self, verb: Leave) -> RequestTimeoutError:
         waited = f"this host has not left within {verb.timeout_ms / 1000:g} s"
-        return RequestTimeoutError(f"{waited}, but keeps trying: waiting for {self.waiting_for()}")
+        missing = self._missing(self._departure) if self._departure else []
+        text = f"{waited}, but keeps trying: waiting for {self.waiting_for()}"
+        return RequestTimeoutError(text, hosts=list(map(name_of, missing)))
 
     def _ask_again(self) -> None:
         self._asking.after(REPEAT_MS)
@@ -390,7 +398,8 @@ def check_no_holders(held: Iterable[Lease], host: str) -> None:
     more = f" and {len(leases) - LEASES_NAMED} more" if len(leases) > LEASES_NAMED else ""
     if any(map(pod_of, leases)):
         raise RequestError(
-            f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}; {PODS.format(host)}"
+            f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}; {PODS.format(host)}",
+            leases=for_details(leases),
         )
     spare = next((f". For a spare address, {step}" for step in map(instead_of_release, leases) if step), "")
     has_networks = any(lease.via and lease.class_ == BLOCK for lease in leases)
@@ -398,8 +407,8 @@ def check_no_holders(held: Iterable[Lease], host: str) -> None:
     claims = next((CLAIMED.format(lease.id) for lease in leases if lease.class_ == STATIC and not lease.via), "")
     raise RequestError(
         f"{count_text(len(leases), 'lease is', 'leases are')} held here: {named}{more}{networks}{claims}."
-        f" Stop each holder, and run `ringipam release ID`{spare}. If the holders are gone already, use"
-        " --drop-leases"
+        f" Stop each holder, and run `ringipam release ID`{spare}. If the holders are gone already, use {DROP}",
+        leases=for_details(leases),
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ringipam.api.cluster import RemovalReport, RemovePeers, TargetReport
+from ringipam.core.learning import check_has_ring
 from ringipam.core.leases.listing import Found, Listings
 from ringipam.core.members.greetings import is_oldest
 from ringipam.core.members.naming import matching, only, resolved, spelled
@@ -45,10 +46,6 @@ class RemovalPlans(Part):
             return RequestError(f"a cluster can have at most {RANGES_MAX} ranges")
         return None
 
-    def check_ring(self) -> None:
-        if not self.possession.cluster:
-            raise NotReadyError("there is no ring yet: `ringipam prime` forms it")
-
     def check_able(self, targets: Sequence[str]) -> None:
         """Raise an error if this host cannot coordinate a round."""
         if not self.history.hold_passes and (hold := self.history.on_hold_without(targets)):
@@ -59,7 +56,7 @@ class RemovalPlans(Part):
             )
 
     def resolve(self, verb: RemovePeers) -> tuple[str, ...]:
-        self.check_ring()
+        check_has_ring(self)
         if not verb.peers:
             raise RequestError("name at least one host to be removed")
         found = []
@@ -131,5 +128,5 @@ class RemovalPlans(Part):
             "nothing was removed: a host that is only out of reach keeps its addresses, and nobody else issues them."
             f" With a removal, the containers there lose about {count_text(self._in_use(targets, found), 'address')}."
             f" Check that {names} {'are' if len(targets) > 1 else 'is'} switched off or destroyed for good. Then say so"
-            " with --off"
+            " with --off (off=True)"
         )

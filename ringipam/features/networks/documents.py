@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ringipam.core.learning import check_has_learned
+from ringipam.core.learning import check_has_learned, check_has_ring
 from ringipam.core.part import Part
-from ringipam.errors import FencedError, NotReadyError
+from ringipam.errors import FencedError
 from ringipam.features.networks.requests import NetworkReport
 from ringipam.model.address import Cidr
 from ringipam.model.networks import NETWORK, TAG, Network
@@ -29,6 +29,5 @@ def report(part: Part, name: str, subnets: Sequence[Cidr]) -> NetworkReport:
 def check_may_change(part: Part) -> None:
     if part.history.fenced:
         raise FencedError(f"this host cannot change a network: {part.history.fenced}")
-    if not part.possession.cluster:
-        raise NotReadyError("there is no ring yet: `ringipam prime` forms it")
+    check_has_ring(part)
     check_has_learned(part)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from ringipam.core.durable import Stored
-from ringipam.core.learning import check_has_learned
+from ringipam.core.learning import check_has_learned, check_has_ring
 from ringipam.core.leases.surveys import Survey
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
@@ -92,8 +92,7 @@ class RangeStates(Part):
             self._marks.answer(request, NotReadyError(f"{text}: repeat the command if you still want it"))
 
     def _check_is_range(self, whole: Cidr) -> None:
-        if not self.possession.cluster:
-            raise NotReadyError("there is no ring yet: `ringipam prime` forms it")
+        check_has_ring(self)
         if whole not in self.ranges.all:
             around = self.ranges.of(whole.start)
             part = "; only a whole range can be drained" if around and around.range.covers(whole.range) else ""

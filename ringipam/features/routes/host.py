@@ -83,7 +83,7 @@ def _no_inputs(_peer: object) -> None:
 class RouteKeeper:
     def __init__(self, host: Host) -> None:
         port = parse_endpoint(host.config.listen_on)[1]
-        self.mode = host.config.routes or "off"
+        self.mode = host.config.route_mode
         """`direct`, `export` or `off`."""
         self._host = host
         self._problems = Problems()

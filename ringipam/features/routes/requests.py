@@ -4,10 +4,11 @@ from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
 
 from msgspec import Struct
 
+from ringipam.api.cluster import with_a_ring
 from ringipam.api.fields import Timeout
-from ringipam.api.request import Outer, Report, Request, about, served
-from ringipam.api.views import RouteMode
+from ringipam.api.request import Answer, Ask, Outer, Report, Request, about, served
 from ringipam.model.address import Cidr, Range
+from ringipam.model.config import RouteMode
 from ringipam.model.networks import Networks
 
 if TYPE_CHECKING:  # every command imports this file, and none needs the wire's codec
@@ -172,3 +173,6 @@ class SwitchTunnels(Request[SwitchedReport], frozen=True):
     state: Annotated[Literal["on", "off"], Outer()]
     timeout_ms: Timeout
     force: Annotated[bool, Outer("Switch them on all the same. Hosts without a tunnel are then cut off.")] = False
+
+    async def send(self, ask: Ask) -> Answer:
+        return await with_a_ring(ask, self, self.timeout_ms)

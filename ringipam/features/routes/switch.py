@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from ringipam.core.learning import OnceLearned, check_has_learned
+from ringipam.core.learning import OnceLearned, check_has_learned, check_has_ring
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.part import Part, Verbs
@@ -156,8 +156,7 @@ class TunnelSwitch(Part):
     # ── the switch ───────────────────────────────────────────────────────────────────────────────
 
     def _switch(self, request: int, verb: SwitchTunnels) -> None:
-        if not self.possession.cluster:
-            raise NotReadyError("there is no ring yet: `ringipam prime` forms it")
+        check_has_ring(self)
         if self.history.fenced:
             raise FencedError(f"this host cannot switch the tunnels: {self.history.fenced}")
         check_has_learned(self)
@@ -235,7 +234,7 @@ class TunnelSwitch(Part):
             more = f"; and {len(obstacles) - NAMED_MAX} more" if len(obstacles) > NAMED_MAX else ""
             advice = f"; {ADVERTISE}" if attempt.has_silent_hosts else ""
             named = "; ".join(obstacles[:NAMED_MAX])
-            text = f"the tunnels stay off: {named}{more}{advice}. --force cuts such hosts off"
+            text = f"the tunnels stay off: {named}{more}{advice}. --force (force=True) cuts such hosts off"
             self._answer(NotReadyError(text))
             return
         if aside := names_text(attempt.aside):

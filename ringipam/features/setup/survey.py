@@ -15,7 +15,7 @@ from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.greetings import Answer
 from ringipam.features.setup.roles import Role, listed
 from ringipam.model.address import Cidr, parse_range
-from ringipam.model.config import Config
+from ringipam.model.config import Config, load_config
 from ringipam.node import tls
 from ringipam.node.identity import OLDER_RING_MS
 from ringipam.terminal.paths import addresses_of
@@ -120,7 +120,8 @@ class Survey:
 
         def parse(text: str) -> tuple[Cidr, ...]:
             if text:
-                return Config(iprange=tuple(map(str, map(parse_range, text.replace(",", " ").split())))).ranges
+                typed_in = map(parse_range, text.replace(",", " ").split())
+                return load_config(None, {"iprange": list(map(str, typed_in))}).ranges
             if proposed is None:
                 raise RequestError("this host has routes to all private ranges: choose one that is unused (--iprange)")
             return (proposed,)

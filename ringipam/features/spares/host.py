@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import trio
 
 from ringipam.api.leases import Allocate, AllocateBlock, Leases
 from ringipam.errors import NotReadyError, RingIpamError
-from ringipam.features.spares.requests import AddressesReport, KeepSpares, ShowSpares, SpareReport
+from ringipam.features.spares.requests import AddressesReport, KeepSpares, ShowSpares, SpareReport, SpareState
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, running
 from ringipam.kernel import addresses as kernel
@@ -160,7 +160,7 @@ class SpareKeeper:
                 SpareReport(
                     address=str(lease.subnet if lease.class_ == BLOCK else lease.address),
                     pool=spare_pool(lease.id),
-                    state=lease.state,
+                    state=cast(SpareState, lease.state),
                     since=time_text(lease.state_since),
                     used_by=[*sorted(users.get(lease.at, ())), *_marks(lease)],
                     problem=self._problems.get(lease.at, ""),

@@ -1,20 +1,21 @@
 """The requests about spare addresses, and their answers."""
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated
+from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Struct
 
 from ringipam.api.fields import AddressField, Switch
 from ringipam.api.request import Report, Request, about, served
 from ringipam.model.address import Range
-from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, UNMANAGED
+
+SpareState = Literal["reserved", "standby", "active", "unmanaged"]
 
 
 class SpareReport(Report):
     address: Annotated[str, about("An address, or a block as a CIDR.")]
     pool: str
-    state: Annotated[str, Meta(extra_json_schema={"enum": [RESERVED, STANDBY, ACTIVE, UNMANAGED]})]
+    state: SpareState
     since: str
     used_by: Annotated[list[str], about("Processes, `by hand`, or the MAC address of another host.")]
     problem: Annotated[str, about("Why it is not ready; empty if it is.")]

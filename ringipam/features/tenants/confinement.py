@@ -61,7 +61,7 @@ TOLD = {
     "in_use": "the address is in use: choose another one",
     "no_space": "the pool is full or draining, or its free addresses are out of reach: see `ringipam usage`",
     "not_found": "there is no such lease, or no single host of that name",
-    "out_of_range": "this host does not issue that address or subnet: try another --pool, or ask the operator",
+    "out_of_range": "this host does not issue that address or subnet: try another pool, or ask the operator",
     "timeout": "there was no answer in time, and no lease was made: try again",
     "not_ready": "this host cannot answer now: try again",
     "fenced": "this host issues nothing: ask another host",

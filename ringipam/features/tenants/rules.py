@@ -10,6 +10,7 @@ from msgspec import json
 
 from ringipam.api.request import Verb
 from ringipam.core.durable import Stored
+from ringipam.core.learning import check_has_ring
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.members.shared import TOKEN
 from ringipam.core.part import Part, Verbs
@@ -88,8 +89,7 @@ class Tokens(Part):
     def _store(self, request: int, verb: StoreToken) -> None:
         wanted, name = verb.wanted, TOKEN + verb.id
         self._check_may_change()
-        if not self.possession.cluster:
-            raise NotReadyError("there is no ring yet whose hosts could share a token: `ringipam prime` forms it")
+        check_has_ring(self)
         if wanted.tenant is not None and f"{TENANT}/{wanted.tenant}" not in self.shared.contents:
             known = read_table(self.shared.contents, TENANT, Tenant)
             advice = probably_meant(wanted.tenant, known) if known else "add it to the plan with `ringipam apply`"

@@ -82,7 +82,7 @@ class GroupReports(Part):
         return GroupReport(
             group=name,
             addresses=list(group.addresses),
-            mode=group.mode,
+            mode=group.mode or "majority",
             host=host,
             since=time_text(self.effects.date(since_ms)) if host else None,
             why=self._why(name, group, host, best),

@@ -1,9 +1,9 @@
 """The requests about groups of virtual addresses, and their answers."""
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, NamedTuple
+from typing import Annotated, Literal, NamedTuple
 
-from msgspec import Meta, Struct, field
+from msgspec import Struct, field
 
 from ringipam.api.fields import Switch, Text
 from ringipam.api.request import Outer, Report, Request, about, served
@@ -15,7 +15,7 @@ NEIGHBOURS_MAX = 256
 class GroupReport(Report):
     group: str
     addresses: list[str]
-    mode: Annotated[str, Meta(extra_json_schema={"enum": ["majority", "available"]})]
+    mode: Literal["majority", "available"]
     host: Annotated[str, about("Empty if it is on no host.")]
     since: str | None
     why: str

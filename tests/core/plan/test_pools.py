@@ -212,7 +212,7 @@ def test_a_part_of_a_subnet_that_lies_in_a_pool_is_refused_and_drains_nothing() 
         "h1",
         Allocate("c1", whole, 5_000, span=Pool("10.0.0.64/26").subnet.range),
         OutOfRangeError,
-        "belong to pools: name one with --pool, such as pods",
+        "belong to pools: name one with --pool (pool=…), such as pods",
     )
 
     assert owned_of_pool(world, "h1") == before

@@ -63,7 +63,8 @@ def test_a_network_is_a_tagged_pool_and_a_table_and_can_be_created_again() -> No
         "network": {"red": {"subnets": [str(subnet)]}},
     }
     assert not answer(world, "h2", CreateNetwork("red"))["changed"]
-    refusal(world, "h2", CreateNetwork("red", size=24), InUseError)
+    assert refusal(world, "h2", CreateNetwork("red", size=24), InUseError).details == {"subnets": [str(subnet)]}
+    assert refusal(world, "h2", CreateNetwork("blue", subnet=subnet), InUseError).details == {"pools": ["red"]}
     assert leased(answer(world, "h3", Allocate("db", None, 5_000, pool="red"))).at in subnet.range
 
 
@@ -76,7 +77,8 @@ def test_a_subnet_with_a_lease_or_in_a_block_is_skipped(block: int | None) -> No
     else:
         assert leased(answer(world, "h3", AllocateBlock("b", block, taken, 10_000))).at != first.start or block > 26
 
-    refusal(world, "h1", CreateNetwork("red", subnet=first), InUseError, "is not empty")
+    error = refusal(world, "h1", CreateNetwork("red", subnet=first), InUseError, "is not empty")
+    assert error.details["holder"]["host"] == "h3"
     assert plan(world) == {}
     assert not create(world, "red", size=26).range.intersect(taken.range)
 
@@ -106,18 +108,22 @@ def test_a_silent_host_is_named_and_a_subnet_goes_on_without_it() -> None:
     assert "no answer from h3" in error.message
     assert plan(world) == {}
 
-    subnet = parse_cidr(error.message.rpartition("--subnet ")[2])
+    subnet = parse_cidr(error.details["subnet"])
+    assert error.message.endswith(f'subnet="{subnet}" in a program, or --subnet {subnet}')
+    assert error.details["hosts"] == ["h3"]
     assert "h3" in answer(world, "h1", CreateNetwork("red", subnet=subnet))["warnings"][0]
 
 
 def test_a_host_without_a_filter_is_left_out_and_a_lost_pool_is_restored() -> None:
-    world = ring(without_filter="h3")
+    world = ring(without_filter="h3", routes="direct")
     create(world, "red", subnet=parse_cidr("10.32.240.0/20"))
     before = plan(world)
 
     assert [one["host"] for one in answer(world, "h1", ShowNetworks())["left_out"]] == ["h3"]
     assert "h3 cannot keep networks apart" in " ".join(answer(world, "h2", ShowStatus())["warnings"])
-    refusal(world, "h3", Allocate("db", None, 2_000, pool="red"), OutOfRangeError)
+    claim = ClaimAddress("db", parse_address("10.32.240.9"), 20, 2_000)
+    for verb in (Allocate("db", None, 2_000, pool="red"), claim):
+        refusal(world, "h3", verb, OutOfRangeError, "no working nft at its start: install nftables")
 
     world.hosts["h3"].peer.shared.change({"pool/red": ""})
     assert "red" not in world.hosts["h3"].peer.shared.plan.pool
