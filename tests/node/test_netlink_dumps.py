@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from ringipam.kernel import netlink
-from ringipam.kernel.addresses import GET_ADDRESS, HEAD
+from ringipam.kernel.addresses import GET_ADDRESS, HEAD, present_addresses
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import DUMP, Netlink
 
@@ -65,5 +65,5 @@ def test_an_interrupted_dump_is_repeated_and_never_returned(namespace: str, monk
         disturbed._dumps = 200
         monkeypatch.setattr(netlink, "REPEAT_S", 0.01)
         with pytest.raises(OSError, match="keeps changing") as raised:
-            connection.ask(GET_ADDRESS, bytes(HEAD.size), DUMP)
+            present_addresses(connection)
         assert raised.value.errno == errno.EBUSY
