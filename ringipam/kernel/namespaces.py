@@ -39,12 +39,12 @@ def inside(namespace: str | Path, function: Callable[[], T]) -> T:
     return in_thread(call)
 
 
-def netlink_in(descriptor: int) -> Netlink:
-    """Open a connection to the kernel in the namespace with this descriptor. Raises OSError."""
+def inside_opened(descriptor: int, function: Callable[[], T]) -> T:
+    """Like `inside`, for the namespace with this descriptor, and without pyroute2."""
 
-    def call() -> Netlink:
+    def call() -> T:
         _call("setns", descriptor, CLONE_NEWNET)
-        return Netlink()
+        return function()
 
     return in_thread(call)
 

@@ -5,8 +5,19 @@ from __future__ import annotations
 import socket
 import struct
 
-from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, read_address
+from ringipam.kernel.netlink import (
+    CREATE,
+    DUMP,
+    REPLACE,
+    Netlink,
+    attribute,
+    attributes,
+    family_number,
+    pack_address,
+    read_address,
+)
 
+NEW_NEIGHBOUR = 28
 GET_NEIGHBOURS = 30
 
 DESTINATION = 1
@@ -15,6 +26,7 @@ DEVICE = 8
 
 KNOWN = 0x02 | 0x04 | 0x08 | 0x10
 """The states reachable, stale, delay and probe: a host with this MAC address has answered."""
+PERMANENT = 0x80
 HEAD = struct.Struct("=BxxxiHBB")
 """struct ndmsg: family, device, state, flags, type."""
 
@@ -27,6 +39,13 @@ def neighbours(netlink: Netlink, device: int) -> dict[int, bytes]:
         if HEAD.unpack_from(entry)[2] & KNOWN and len(told.get(LINK_ADDRESS, b"")) == 6:
             found[read_address(told[DESTINATION])] = told[LINK_ADDRESS]
     return found
+
+
+def pin(netlink: Netlink, device: int, address: int, mac: bytes) -> None:
+    """Tell the kernel the MAC address of a neighbour, so that it never asks. That holds while the device is up."""
+    head = HEAD.pack(family_number(address), device, PERMANENT, 0, 0)
+    body = attribute(DESTINATION, pack_address(address)) + attribute(LINK_ADDRESS, mac)
+    netlink.ask(NEW_NEIGHBOUR, head + body, CREATE | REPLACE)
 
 
 def behind(netlink: Netlink, port: int) -> set[bytes]:

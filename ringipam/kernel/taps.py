@@ -7,9 +7,11 @@ import fcntl
 import struct
 from typing import NamedTuple
 
+from ringipam.kernel.links import ETHERNET
 from ringipam.kernel.netlink import attributes, number_in
 
 TUNSETIFF, TUNSETPERSIST, TUNSETOWNER = 0x400454CA, 0x400454CB, 0x400454CC
+SIOCSIFHWADDR = 0x8924
 TAP_WITHOUT_HEADERS = 0x0002 | 0x1000
 MULTI_QUEUE = 0x0100
 ONLY_NEW = 0x8000
@@ -34,10 +36,12 @@ def read_tap(settings: bytes) -> Tap:
     return Tap(owner, bool(number_in(told, MULTI_QUEUE_ATTRIBUTE)))
 
 
-def add_tap(name: str, owner: int, *, is_multi_queue: bool) -> None:
+def add_tap(name: str, mac: bytes, owner: int, *, is_multi_queue: bool) -> None:
     """Create a tap that stays when no program has it open. If the caller dies, no tap stays without its owner."""
     flags = TAP_WITHOUT_HEADERS | ONLY_NEW | (MULTI_QUEUE if is_multi_queue else 0)
+    address = struct.pack("=16sH6s16x", name.encode(), ETHERNET, mac)
     with open("/dev/net/tun", "r+b", buffering=0) as device:
         fcntl.ioctl(device, TUNSETIFF, struct.pack("=16sH22x", name.encode(), flags))
+        fcntl.ioctl(device, SIOCSIFHWADDR, address)  # at once, as udev replaces an address that is still random
         fcntl.ioctl(device, TUNSETOWNER, ctypes.c_int(owner).value)  # Python passes a signed number
         fcntl.ioctl(device, TUNSETPERSIST, 1)
