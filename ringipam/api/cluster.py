@@ -26,6 +26,10 @@ class Prime(Request[None], frozen=True):
     timeout_ms: Timeout
 
 
+class AwaitLearned(Request[None], frozen=True):
+    """Wait for the moment in which a host learns a ring that has just formed (core/learning.py)."""
+
+
 async def with_a_ring(ask: Ask, change: Verb, timeout_ms: int = FORMING_MS) -> Answer:
     """Send a change that all hosts share. If there is no ring yet, form it first, as an allocation does."""
     try:
@@ -34,6 +38,7 @@ async def with_a_ring(ask: Ask, change: Verb, timeout_ms: int = FORMING_MS) -> A
         if not error.details.get("needs_ring"):
             raise
     await ask(Prime(min(timeout_ms, FORMING_MS)))
+    await ask(AwaitLearned())
     return await ask(change)
 
 

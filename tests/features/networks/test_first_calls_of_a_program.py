@@ -2,13 +2,17 @@
 
 import pickle
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from support.verbs import answer_or_refusal
 
 from ringipam import Config, InUseError, Lease, NotReadyError, RequestError, StoreError, open_host, open_node
 from ringipam.api import cluster
+from ringipam.model.address import parse_range
 from ringipam.model.config import load_config
+from sim.world.cluster import World
 
 RANGE = "10.32.0.0/16"
 CHANGES = {
@@ -37,6 +41,24 @@ async def test_the_first_change_forms_the_ring(tmp_path: Path, change: str) -> N
         await CHANGES[change](first)
 
         assert (await first.status())["cluster"]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_first_range_waits_until_the_host_has_learned_the_new_ring(seed: int) -> None:
+    world = World(seed, address_range=RANGE, start=False)
+    for host in world.hosts.values():
+        host.settings = replace(host.settings, copies=2, always_waits=True)
+        host.start()
+
+    async def ask(verb):
+        found = answer_or_refusal(world, "h1", verb)
+        if isinstance(found, Exception):
+            raise found
+        return found
+
+    with pytest.raises(StopIteration) as done:
+        cluster.AddRange(parse_range("10.48.0.0/16"), 30_000).send(ask).send(None)
+    assert done.value.value["added"] == "10.48.0.0/16"
 
 
 async def test_a_ring_that_cannot_form_is_explained(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
