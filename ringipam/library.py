@@ -9,6 +9,7 @@ from dataclasses import replace
 from ringipam import features
 from ringipam.api.node import Node
 from ringipam.host import open_network
+from ringipam.host.moves import following_moves
 from ringipam.model.arguments import wrong_type
 from ringipam.model.config import ARGUMENTS, Config
 from ringipam.model.flags import naming_arguments
@@ -65,6 +66,7 @@ async def _looking_around(config: Config, environment: Environment, log: Log) ->
         except* OSError:  # a sandbox may forbid netlink
             log.warning("%s", BLIND)
             running.warning_sources.append(lambda: [BLIND])
+        await stack.enter_async_context(following_moves(running))
         yield running
 
 

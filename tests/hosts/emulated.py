@@ -1,7 +1,7 @@
 """Runs a Python program as root on Debian's kernel under qemu, for modules that this machine's kernel may lack.
 
 The kernel's package is downloaded and unpacked, not installed. The guest has no network card. It sees /usr, Python and
-this repository, and cannot change them.
+this repository, and cannot change them. `small_machine` has only BusyBox, and the card that its caller gives it.
 """
 
 from __future__ import annotations
@@ -36,17 +36,12 @@ def run_on_debians_kernel(program: Path, directory: Path, modules: Sequence[str]
         (disk / name).symlink_to(f"usr/{name}")
     shutil.copy(str(shutil.which("busybox")), disk)
 
-    def loading(*names: str) -> str:
-        files = list(dict.fromkeys(file for name in names for file in _with_dependencies(kernel, name)))
-        for file in files:
-            shutil.copy(file, disk / "modules")
-        return "; ".join(f"/busybox insmod /modules/{file.name} 2>/dev/null" for file in files)
-
-    _script(disk / "modprobe", 'case "$*" in', *(f"*{name}) {loading(name)};;" for name in modules), "esac")
+    cases = (f"*{name}) {_loading(kernel, disk, [name])};;" for name in modules)
+    _script(disk / "modprobe", 'case "$*" in', *cases, "esac")
     _script(
         disk / "init",
         "/busybox mount -t proc none /proc; /busybox mount -t sysfs none /sys; /busybox mount -t devtmpfs none /dev",
-        loading(*FOR_SHARING),
+        _loading(kernel, disk, FOR_SHARING),
         "echo /modprobe > /proc/sys/kernel/modprobe",
         "/busybox mkdir -p /var; /busybox ln -s /run /var/run",
         *(
@@ -56,12 +51,10 @@ def run_on_debians_kernel(program: Path, directory: Path, modules: Sequence[str]
         f"PATH=/usr/sbin:/usr/bin {quote(sys.executable)} -B {quote(str(program))} && echo {PASSED}",
         "/busybox reboot -f",
     )
-    subprocess.run("find . | cpio --quiet -o -H newc > ../initrd", shell=True, cwd=disk, check=True)
+    _pack(disk)
     sharing = "security_model=none,readonly=on,multidevs=remap"
     command = [
-        *(QEMU, "-accel", "tcg", "-cpu", "max", "-m", "512", "-nic", "none", "-display", "none", "-serial", "stdio"),
-        *("-no-reboot", "-kernel", str(next(kernel.glob("boot/vmlinuz-*"))), "-initrd", str(directory / "initrd")),
-        *("-append", "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check cryptomgr.notests"),
+        *_command(next(kernel.glob("boot/vmlinuz-*")), directory / "initrd", memory_mb=512),
         *(part for tag, at in enumerate(shared) for part in ("-virtfs", f"local,path={at},mount_tag=s{tag},{sharing}")),
     ]
     done = subprocess.run(command, input=b"", capture_output=True, timeout=LIMIT_S, check=False)
@@ -69,6 +62,40 @@ def run_on_debians_kernel(program: Path, directory: Path, modules: Sequence[str]
     shutil.rmtree(kernel)
     if PASSED not in printed:
         raise AssertionError(printed)
+
+
+def small_machine(directory: Path, *script: str) -> list[str]:
+    """Return the command for a machine that can use a virtio card. It runs the script, and reads `directory`."""
+    kernel, disk = _unpack_kernel(directory), directory / "disk"
+    (disk / "modules").mkdir(parents=True)
+    (disk / "dev").mkdir()
+    shutil.copy(str(shutil.which("busybox")), disk)
+    loading = _loading(kernel, disk, ("virtio_pci", "virtio_net"))
+    _script(disk / "init", "/busybox mount -t devtmpfs none /dev", loading, *script)
+    _pack(disk)
+    next(kernel.glob("boot/vmlinuz-*")).rename(directory / "vmlinuz")
+    shutil.rmtree(kernel)
+    return _command(directory / "vmlinuz", directory / "initrd", memory_mb=128)
+
+
+def _loading(kernel: Path, disk: Path, names: Sequence[str]) -> str:
+    """Copy modules to the disk, and return the commands that load them."""
+    files = list(dict.fromkeys(file for name in names for file in _with_dependencies(kernel, name)))
+    for file in files:
+        shutil.copy(file, disk / "modules")
+    return "; ".join(f"/busybox insmod /modules/{file.name} 2>/dev/null" for file in files)
+
+
+def _pack(disk: Path) -> None:
+    subprocess.run("find . | cpio --quiet -o -H newc > ../initrd", shell=True, cwd=disk, check=True)
+
+
+def _command(kernel: Path, initrd: Path, memory_mb: int) -> list[str]:
+    return [
+        *(QEMU, "-accel", "tcg", "-cpu", "max", "-m", str(memory_mb), "-nic", "none", "-display", "none"),
+        *("-serial", "stdio", "-no-reboot", "-kernel", str(kernel), "-initrd", str(initrd)),
+        *("-append", "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check cryptomgr.notests"),
+    ]
 
 
 def _unpack_kernel(directory: Path) -> Path:

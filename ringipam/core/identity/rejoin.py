@@ -39,7 +39,7 @@ from ringipam.core.wire.members import Health, Introduce, Introduced, Member, St
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, address_text
 from ringipam.model.counts import count_text
-from ringipam.model.lease import FIRST_MAC, GROUP, LASTING, Lease, machine_of
+from ringipam.model.lease import FIRST_MAC, GROUP, LASTING, PLACE, Lease, machine_of
 
 AFTER_REJOIN = (
     "`ringipam list` shows every address in use on this host, with the right holder. Stop any holder whose address is"
@@ -240,7 +240,8 @@ class Rejoins(Part):
 
     def _shared_leases(self) -> list[Lease]:
         """The leases of users, machines and devices: those in this ring's register, and those from an earlier ring."""
-        return [*(lease for lease in self.register.held_within() if lease.class_ != GROUP), *self.holders.reserved()]
+        held = (lease for lease in self.register.held_within() if lease.class_ != GROUP)
+        return [*(lease.changed({PLACE: ""}) for lease in held), *self.holders.reserved()]  # a place is a peer here
 
     def _with_machine(self, lease: Lease) -> Lease:
         """Note which hardware has a lease, as the other ring may have another machine of the same name."""

@@ -11,6 +11,7 @@ from sortedcontainers import SortedDict
 from ringipam.core import keys
 from ringipam.core.durable import PutRegistration, Stored
 from ringipam.core.effects import Effects
+from ringipam.core.lasting.places import moved_to
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.leases import Registration
 from ringipam.model.address import ALL_ADDRESSES, Range
@@ -38,6 +39,10 @@ class Register:
         """MAC address → the addresses that it has."""
         self.renamed: dict[str, set[int]] = {}
         """`former_machine` → the addresses of its devices."""
+        self.moved: dict[int, str] = {}
+        """Address → the peer to which its guest has moved."""
+        self.moves = 0
+        """Rises with each change of `moved`."""
         self._whole: bytes | None = None
         self.puts = 0
         """Rises with each change."""
@@ -59,6 +64,13 @@ class Register:
             self._by_mac.setdefault(mac, set()).add(change.address)
         if change.held and (former := former_machine(change.lease)):
             self.renamed.setdefault(former, set()).add(change.address)
+        peer = moved_to(change.lease) if change.held else ""
+        if peer != self.moved.get(change.address, ""):
+            self.moves += 1
+            if peer:
+                self.moved[change.address] = peer
+            else:
+                del self.moved[change.address]
 
     def put(self, change: Registration, *, overrules: bool = False) -> bool:
         """Store a change if it is newer than the known change, or `overrules` it. Returns whether it was stored."""

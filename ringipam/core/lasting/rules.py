@@ -33,6 +33,7 @@ from collections.abc import Sequence
 from ringipam.core.holders.silence import GONE_OR_BACK, who_knows_of_removal
 from ringipam.core.lasting.dhcp_servers import Servers
 from ringipam.core.lasting.hooks import LastingHooks
+from ringipam.core.lasting.places import follows
 from ringipam.core.lasting.task import Task
 from ringipam.core.ownership.donor import Donor
 from ringipam.core.part import Part
@@ -41,7 +42,7 @@ from ringipam.core.state import State
 from ringipam.core.wire.leases import Registration, StoreLasting
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NotReadyError, RingIpamError
-from ringipam.model.lease import MAC_LABEL, USED_BY_MAX, Lease
+from ringipam.model.lease import MAC_LABEL, PLACE, USED_BY_MAX, Lease
 
 NO_COPIES = "{} was launched with --copies 0, so an address cannot outlive it: restart it without that option"
 NOT_COMPARED = "this host has just started, and has not yet learned all leases of users and machines: try again"
@@ -115,6 +116,8 @@ class LastingRules(Part):
             return NotReadyError(f"{known.lease.address} is used by the machines {', '.join(users)}: first run {first}")
         if task.detaches and known.number > task.known:
             return task.changed_meanwhile()  # the machine may have been attached again
+        if PLACE in task.labels and not follows(task.labels[PLACE], known):
+            return task.changed_meanwhile()
         if len(known.lease.changed(task.labels).used_by) > max(len(users), USED_BY_MAX):
             return NotReadyError(f"{known.lease.address} is used by {len(users)} machines already: detach one first")
         have_stopped = self._stopped.get(known.address) == known.number

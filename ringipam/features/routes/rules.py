@@ -51,6 +51,7 @@ def route_inputs(peer: Peer) -> object:
         shared.compared,
         state.unleased.own,
         peer.disputes.strays,
+        state.register.moves,
         bool(leases_matter or has_unused_range) and (len(state.leases), state.leases.last, state.register.puts),
     )
 
@@ -104,6 +105,7 @@ class NextHops(Part):
             self._of_groups(),
             self._groups_elsewhere(),
             self.shared.group_at,
+            self.register.moves,
             verb.near,
             verb.foreign,
             own_addresses := {at for at, need in self.unleased.needed.items() if need.use == OWN},
@@ -220,8 +222,6 @@ class NextHops(Part):
     def _new_frame(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
         """Work out all that does not follow from the ring."""
         is_in_ring = self.possession.cluster and not self.members.gone(self.me)
-        exceptions = {whole: self._exceptions(whole, members) for whole in self.ranges.all} if is_in_ring else {}
-        unrouted = [span for whole, stretches in exceptions.items() for span in self._unrouted(whole, stretches)]
         reachable = {peer for peer in members if self.members.reachable(peer)}
         alive = {name_of(peer): peer for peer in members if peer in reachable}
 
@@ -233,6 +233,11 @@ class NextHops(Part):
                 return successor
             return owner if owner in members else ""
 
+        hosts = {address: host_of(peer) for address, peer in self.register.moved.items()}
+        moved = {address: host for address, host in hosts.items() if host and not self.members.gone(host)}
+        ranges = self.ranges.all if is_in_ring else ()
+        exceptions = {whole: self._exceptions(whole, members, moved) for whole in ranges}
+        unrouted = [span for whole, stretches in exceptions.items() for span in self._unrouted(whole, stretches)]
         self._view.reframe(exceptions, host_of)
         tunnels = self._tunnels(members)
         others = [members[peer] for peer in self.members.others()]
@@ -288,17 +293,19 @@ class NextHops(Part):
         closed = [*difference(devices, groups), *(at[:2] for at in exceptions if not at.hop)]
         return difference(closed, [at[:2] for at in exceptions if at.hop])
 
-    def _exceptions(self, whole: Cidr, members: Mapping[str, Member]) -> list[Stretch]:
-        """Return the addresses of a range that are not behind their owner: strays, groups, and those without a route.
+    def _exceptions(self, whole: Cidr, members: Mapping[str, Member], moved: Mapping[int, str]) -> list[Stretch]:
+        """Return the addresses of a range that are not behind their owner.
 
-        Excluded and retired addresses, pools of devices and unused ranges belong to something else, such as a network
-        behind a router.
+        These are guests that have `moved`, strays, groups, and addresses without a route. Excluded and retired
+        addresses, pools of devices and unused ranges belong to something else, such as a network behind a router.
         """
-        strays: list[Stretch] = []
+        strays = [Stretch(at, at + 1, host) for at, host in sorted(moved.items()) if at in whole.range]
         for member in members.values():
             if member.standing.gone:  # its last word would stay for ever
                 continue
             within = [piece for stray in member.strays if (piece := stray.intersect(whole.range)) is not None]
+            if not within:
+                continue
             known = [at[:2] for at in strays]
             if member.peer != self.me:  # packets for containers of this host never leave it
                 known += [(lease.at, lease.at + 1) for piece in within for lease in self.holders.leases_within(*piece)]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ringipam.core.lasting.answers import LastingAnswers
 from ringipam.core.lasting.confirmations import Confirmations
 from ringipam.core.lasting.lasting import Lasting
+from ringipam.core.lasting.moves import Moves
 from ringipam.core.lasting.name_clashes import MachineNameClashes
 from ringipam.core.lasting.other_ring import LeasesFromOtherRing
 from ringipam.core.lasting.register import Register
@@ -178,5 +179,59 @@ TESTED = (
         "late-detach-wins",
         "A late `machine detach` undoes a later `attach`.",
         Edit(LastingRules._why_not_request, "task.detaches", "False"),
+    ),
+    caught_by_tests(
+        "S47",
+        "two-hosts-win-a-guest",
+        "The owner stores a move that does not follow the latest one.",
+        Edit(LastingRules._why_not_request, "PLACE in task.labels", "False"),
+    ),
+    caught_by_tests(
+        "S47",
+        "silent-host-loses-its-guest",
+        "A guest moves away from a host that does not answer.",
+        Edit(Moves._heard, "elif exchange.silent", "elif False"),
+    ),
+    caught_by_tests(
+        "S47",
+        "connected-guest-moves",
+        "A host lets a guest go that has a link.",
+        Edit(Moves._answer_question, "verb.is_connected or ", ""),
+    ),
+    caught_by_tests(
+        "S47",
+        "old-look-frees-a-guest",
+        "A host lets a guest go that was admitted after the look into the kernel.",
+        Edit(Moves._answer_question, " or was_admitted_since", ""),
+    ),
+    caught_by_tests(
+        "S47",
+        "arriving-guest-is-free",
+        "A host lets a guest go while its own move waits for the confirmation.",
+        Edit(Moves._answer_question, " or lease.lease in self._moving", ""),
+    ),
+    caught_by_tests(
+        "S47",
+        "stay-is-not-stored",
+        "After a restart, a host forgets its callers, and that it has let a guest go.",
+        Edit(Moves._store, "self.effects.put(keys.STAYS.of(lease.at), stay)", "pass"),
+    ),
+    caught_by_tests(
+        "S47",
+        "successor-is-not-asked",
+        "A guest moves away from a host that has lost its data, but not its links.",
+        Edit(Moves._who_may_have, "name_of(peer) == place.host", "False"),
+    ),
+    caught_by_tests(
+        "S47",
+        "unconfirmed-move-counts",
+        "A host admits a guest whose move it has only heard of.",
+        Edit(Moves._has, "not moved_to(change.lease)", "True"),
+    ),
+    caught_by_tests(
+        "S47",
+        "guest-moves-beside-old-hosts",
+        "A guest moves although the owner of its address would store any move.",
+        Edit(Moves._why_no_move, "is_oldest(member.release)", "False"),
     ),
 )

@@ -1,0 +1,81 @@
+"""Looks into the kernel for the guests of users and machines, which move between hosts (core/lasting/moves.py)."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+
+from ringipam.api.moves import AnswerQuestion, ListCallers, PlaceGuest, Question, TakeQuestions
+from ringipam.core.peer import Peer
+from ringipam.errors import RingIpamError
+from ringipam.host.upkeep import answer_to, going_on, running
+from ringipam.kernel import guests
+from ringipam.kernel.namespaces import has_mark
+from ringipam.kernel.netlink import Netlink, ignoring
+from ringipam.kernel.routes import may_change_routes
+from ringipam.kernel.workers import in_worker
+from ringipam.model.lease import Lease
+from ringipam.node.node import Node
+
+
+async def bring_here(node: Node, lease: Lease, caller: str) -> None:
+    """Return once this caller may connect the guest of a lasting lease on this host."""
+    earlier = await answer_to(node, ListCallers(lease))
+    ended = tuple(mark for mark in earlier.marks if not has_mark(mark))
+    await answer_to(node, PlaceGuest(lease, caller, ended))
+
+
+@asynccontextmanager
+async def following_moves(node: Node) -> AsyncIterator[None]:
+    """Let other hosts have the guests that are not connected here, during the block."""
+    async with running(partial(_answer_other_hosts, node), partial(_disconnect_at_leave, node)):
+        yield
+
+
+async def _answer_other_hosts(node: Node) -> None:
+    watch = node.watch(lambda peer: peer.moves.asked)
+    while True:
+        watch.take()
+        with suppress(RingIpamError, OSError):  # the other host asks again
+            for question in (await answer_to(node, TakeQuestions())).questions:
+                await answer_to(node, AnswerQuestion(question, await _is_connected(question)))
+        await watch.wait()
+
+
+async def _is_connected(question: Question) -> bool:
+    """The callers come first, as one of them could make its link and end between the two looks."""
+    return any(map(has_mark, question.callers)) or await in_worker(_has_link, question.lease)
+
+
+def _has_link(lease: Lease) -> bool:
+    # A sandbox may forbid netlink. It then has no guests.
+    with ignoring(errno.EPERM, errno.EACCES, errno.EAFNOSUPPORT), Netlink() as netlink:
+        return bool(guests.links_of(netlink, [lease]))
+    return False
+
+
+async def _disconnect_at_leave(node: Node) -> None:
+    """Remove the links of users and machines when this host begins to leave. Nobody asks it once it has left."""
+    leases: list[Lease] = []
+
+    def read(peer: Peer) -> bool:
+        if peer.moves.is_leaving:
+            leases.extend(peer.moves.placed_here())
+        return True
+
+    watch = node.watch(lambda peer: peer.moves.is_leaving)
+    while not leases:
+        await watch.wait()
+        watch.take()
+        node.may_hold(read)
+    if may_change_routes():
+        with going_on():
+            await in_worker(_disconnect, leases)
+
+
+def _disconnect(leases: list[Lease]) -> None:
+    with Netlink() as netlink:
+        linked = guests.links_by_lease(netlink)
+        guests.disconnect(netlink, [lease for lease in leases if lease.number in linked])
