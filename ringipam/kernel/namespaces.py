@@ -8,10 +8,11 @@ import os
 import re
 import socket
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from ringipam.kernel.netlink import Netlink
+from ringipam.forks import hide_from_children
+from ringipam.kernel.netlink import Netlink, ignoring
 from ringipam.kernel.shortage import process_directories
 from ringipam.kernel.threads import T, in_thread
 
@@ -19,6 +20,7 @@ NAMED = Path("/run/netns")
 """Where `ip netns` keeps namespaces."""
 OWN = Path("/proc/thread-self/ns/net")
 MARK = "\0ringipam-mark-"
+LOCK = "\0ringipam-lock-"
 CLONE_NEWNET = 0x40000000
 MNT_DETACH = 0x2
 NO_ID = 0xFFFFFFFF
@@ -58,8 +60,21 @@ def marking() -> Iterator[str]:
     """
     name = os.urandom(16).hex()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as mark:
-        mark.bind(MARK + name)
+        hide_from_children(mark).bind(MARK + name)
         yield name
+
+
+def take_lock(name: str) -> socket.socket | None:
+    """Take a lock in the network namespace of this thread, until the result is closed or the process ends.
+
+    Returns None if it is taken. Raises OSError.
+    """
+    with ExitStack() as stack, ignoring(errno.EADDRINUSE):
+        lock = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
+        hide_from_children(lock).bind(LOCK + name)
+        stack.pop_all()
+        return lock
+    return None
 
 
 def has_mark(name: str) -> bool:

@@ -2,7 +2,8 @@
 
 A `release` or `reconcile` on this host makes a dry run, removes the links, and only then ends the leases. If a link
 cannot be removed, the leases stay. Two ends cannot be held back, so the link goes right after them: the release of a
-user's or machine's lease on another host, and leases that `leave` or `rejoin` drop.
+user's or machine's lease on another host, and leases that `leave` or `rejoin` drop. wirings.py covers the
+links that are being made meanwhile.
 """
 
 from __future__ import annotations
@@ -16,12 +17,16 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.api.cluster import Leave, Rejoin
+from ringipam.api.guest import AdmitGuest
 from ringipam.api.leases import Leases, Reconcile, Release
 from ringipam.api.request import Answer, Verb
 from ringipam.core.peer import Peer
 from ringipam.errors import NotReadyError
+from ringipam.features.guests.link_names import LinkNames, find_link
+from ringipam.features.guests.wirings import Wirings
 from ringipam.host.upkeep import answer_to
 from ringipam.kernel import guests
+from ringipam.kernel.guests import GuestLink
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.workers import in_worker
 from ringipam.model.lease import LASTING, Lease
@@ -34,35 +39,61 @@ RETRY_S = 5.0
 class GuestsAsker:
     """Stands in front of the node."""
 
-    def __init__(self, asker: Asker, node: Node, on_ended: Callable[[Lease], None]) -> None:
+    def __init__(
+        self, asker: Asker, node: Node, links: Collection[GuestLink], on_ended: Callable[[Lease], None]
+    ) -> None:
+        """`links` are those that the last run has left."""
         self._asker = asker
         self._node = node
         self._on_ended = on_ended
         """Gets the leases whose end the node does not report, once their links are gone."""
-        self.has_guests = False
+        self.has_guests = bool(links)
+        self._names = LinkNames(links)
+        self._wirings = Wirings()
         self._releases: dict[trio.Event, str | None] = {}
         """Those that have begun, each with its holder. Others have None."""
         self._lasting: dict[str, Lease] = {}
         """The leases of users and machines that have a link here, by number."""
         self._has_lasting = trio.Event()
+        node.on_lease_ended.append(self._note_ended)
+        if links:
+            self._follow_lasting(self._registered({number for link in links for number in link.leases}))
 
-    def note_linked(self, numbers: Collection[str]) -> None:
-        """Take the numbers of the leases whose guests the last run has left."""
-        self.has_guests = bool(numbers)
-        if numbers:
-            self.note_admitted(lease for lease in self._lasting_leases() if lease.number in numbers)
-
-    def _lasting_leases(self) -> list[Lease]:
+    def _registered(self, numbers: Collection[str]) -> list[Lease]:
+        """Also returns released leases, as the last run may have been killed before it removed their links."""
         found: list[Lease] = []
 
         def read(peer: Peer) -> bool:
-            found.extend(peer.state.register.held_within())
+            changes = peer.state.register.changes.values()
+            found.extend(change.lease for change in changes if change.lease.number in numbers)
             return True
 
         self._node.may_hold(read)
         return found
 
-    def note_admitted(self, leases: Iterable[Lease]) -> None:
+    async def begin_admission(self, request: AdmitGuest) -> None:
+        """Wait for the releases of these holders. Those that begin later wait for the caller."""
+        self.has_guests = True
+        self._wirings.note_return(request.caller)
+        holders = {None, *request.leases.values()}
+        while release := next((ended for ended, holder in self._releases.items() if holder in holders), None):
+            await release.wait()
+        self._wirings.note_admission(request.caller, request.leases.keys())
+
+    def note_admitted(self, leases: Collection[Lease]) -> None:
+        self._names.note_admitted(leases)
+        self._follow_lasting(leases)
+
+    def _note_ended(self, lease: Lease) -> None:
+        if self.has_guests:
+            self._wirings.note_ended(lease)
+            if lease.number not in self._lasting:  # `follow_lasting_leases` still looks for that link
+                self._names.forget(lease)
+
+    async def follow_late_links(self) -> None:
+        await self._wirings.follow(partial(self._disconnect, may_list=True))
+
+    def _follow_lasting(self, leases: Iterable[Lease]) -> None:
         self._lasting |= {lease.number: lease for lease in leases if lease.class_ in LASTING}
         if self._lasting:
             self._has_lasting.set()
@@ -73,16 +104,27 @@ class GuestsAsker:
         watch = self._node.watch(lambda peer: peer.state.register.puts)
         while True:
             watch.take()
-            ended = [lease for lease in self._lasting.values() if not self._node.may_hold(partial(_is_held, lease))]
+            ended = self._ended_lasting_leases()
             try:
-                await _disconnect(ended)
+                await self._disconnect(ended)
             except NotReadyError:
                 await trio.sleep(RETRY_S)
                 continue
             for lease in ended:
                 del self._lasting[lease.number]
+                self._note_ended(lease)
                 self._on_ended(lease)
             await watch.wait()
+
+    def _ended_lasting_leases(self) -> list[Lease]:
+        ended: list[Lease] = []
+
+        def read(peer: Peer) -> bool:
+            ended.extend(lease for lease in self._lasting.values() if not _is_held(lease, peer))
+            return True
+
+        self._node.may_hold(read)
+        return ended
 
     def ask(self, verb: Verb) -> Coroutine[Any, Any, Answer]:
         """This is no coroutine itself, so that all other requests cost only a call."""
@@ -96,15 +138,11 @@ class GuestsAsker:
                     pass
         return self._asker.ask(verb)
 
-    async def wait_for_releases(self, holders: set[str]) -> None:
-        for ended, holder in list(self._releases.items()):
-            if holder is None or holder in holders:
-                await ended.wait()
-
     async def _end(self, verb: Release | Reconcile) -> Answer:
         with self._releasing(verb.id if isinstance(verb, Release) else None):
             ending = (await answer_to(self._node, replace(verb, dry_run=True))).leases
-            await _disconnect(ending)
+            await self._wirings.wait_for(ending)
+            await self._disconnect(ending)
             if isinstance(verb, Reconcile):  # further leases may have become old enough meanwhile
                 verb = replace(verb, only=frozenset(lease.lease for lease in ending))
             return await self._asker.ask(verb)
@@ -113,15 +151,38 @@ class GuestsAsker:
         """These have no dry run that names the leases, and may drop them even if they end with an error."""
         with self._releasing(None):
             before = (await answer_to(self._node, Leases())).leases
+            await self._wirings.wait_for(before)
             try:
                 return await self._asker.ask(verb)
             finally:
                 with trio.CancelScope(shield=True):
                     left = {lease.at for lease in (await answer_to(self._node, Leases())).leases}
                     dropped = [lease for lease in before if lease.at not in left]
-                    await _disconnect(dropped)
+                    await self._disconnect(dropped, may_list=True)
                     for lease in dropped:
+                        self._note_ended(lease)
                         self._on_ended(lease)
+
+    async def _disconnect(self, leases: Sequence[Lease], *, may_list: bool = False) -> None:
+        """`may_list` is for leases that have ended, as the names of their links are forgotten."""
+        wanted = self._names.of(leases)
+
+        def remove() -> None:
+            with Netlink() as netlink:
+                if may_list:
+                    guests.disconnect(netlink, leases)
+                else:
+                    found = (find_link(netlink, lease, names) for lease, names in wanted)
+                    guests.delete(netlink, {link.number for link in found if link})
+
+        try:
+            if leases:
+                await in_worker(remove)
+        except OSError as error:
+            raise NotReadyError(
+                f"the link of a guest cannot be removed ({error.strerror}): call disconnect_guest as root, and try"
+                " again"
+            ) from None
 
     @contextmanager
     def _releasing(self, holder: str | None) -> Iterator[None]:
@@ -138,17 +199,3 @@ def _is_held(lease: Lease, peer: Peer) -> bool:
     """A register that knows nothing of the address, as after a rejoin, proves no end."""
     change = peer.state.register.changes.get(lease.at)
     return change is None or (change.held and change.lease.id == lease.id)
-
-
-async def _disconnect(leases: Sequence[Lease]) -> None:
-    def remove() -> None:
-        with Netlink() as netlink:
-            guests.disconnect(netlink, leases)
-
-    try:
-        if leases:
-            await in_worker(remove)
-    except OSError as error:
-        raise NotReadyError(
-            f"the link of a guest cannot be removed ({error.strerror}): call disconnect_guest as root, and try again"
-        ) from None

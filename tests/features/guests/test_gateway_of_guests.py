@@ -14,7 +14,7 @@ MAC = "fe:72:69:6e:67:01"
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
     with Lab(tmp_path_factory.mktemp("gateway"), 1, *RANGES, host_type=GuestHost) as lab:
-        lab.hosts[0].launch("--docker-api", "none")
+        lab.hosts[0].launch("--docker-api", "none", "--init", "alone")
         lab.hosts[0].client.prime()
         lab.hosts[0].client.apply({"pool": {"second": {"cidr": "10.32.201.0/24"}}})
         yield lab
