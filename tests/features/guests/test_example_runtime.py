@@ -1,63 +1,22 @@
 """The runtime of docs/integrating.md runs on two hosts, also installed from a wheel and from a git URL."""
 
-import subprocess
 import sys
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from daemons import until
+from example_machines import machine_of
 from lab import Lab, run
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "docs/examples/runtime.py"
-OWN_FILES = """
-    hostname "$0"
-    mkdir -p upper work lib run/netns
-    mount -t overlay overlay -o lowerdir=/etc,upperdir=upper,workdir=work /etc
-    echo nameserver 192.168.77.9 > /etc/resolv.conf
-    mount --bind lib /var/lib
-    mount --bind run /run
-    exec sleep 600
-"""
 pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes", "dns")]
-
-
-class Machine:
-    """A host with its own name, /etc, /run and /var/lib."""
-
-    def __init__(self, host, keeper):
-        self._enter = ["nsenter", f"--target={keeper.pid}", "--net", "--mount", "--uts", f"--wd={host.directory}"]
-
-    def succeeds(self, script):
-        return subprocess.run([*self._enter, "sh", "-c", script], capture_output=True, check=False).returncode == 0
-
-    @contextmanager
-    def running(self, python):
-        command = [*self._enter, python, "runtime.py", "192.168.77.1", "192.168.77.2"]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as runtime:
-            try:
-                yield runtime
-            finally:
-                runtime.kill()
-
-
-@contextmanager
-def machine_of(host):
-    (host.directory / "runtime.py").write_text(EXAMPLE.read_text())
-    (host.directory / "password").hardlink_to(host.lab.password)
-    command = [*host.inside, "unshare", "--mount", "--uts", "sh", "-ec", OWN_FILES, host.name]
-    with subprocess.Popen(command, cwd=host.directory) as keeper:
-        try:
-            until("the machine is there", lambda: Path(f"/proc/{keeper.pid}/comm").read_text() == "sleep\n")
-            yield Machine(host, keeper)
-        finally:
-            keeper.kill()
 
 
 def try_example(python, directory):
     with Lab(directory, 2) as lab, ExitStack() as stack:
-        first, second = (stack.enter_context(machine_of(host)) for host in lab.hosts)
+        first, second = (stack.enter_context(machine_of(host, EXAMPLE)) for host in lab.hosts)
         with first.running(python) as on_first, second.running(python) as on_second:
             on_first.stdin.write("start web\nstart job\n")
             on_second.stdin.write("start db\n")
