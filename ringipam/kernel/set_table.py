@@ -29,11 +29,12 @@ from ringipam.kernel.nftables import NETLINK_NETFILTER, RULES
 from ringipam.kernel.own_table import OwnTable
 
 BEGIN, END = 0x10, 0x11
-GET_TABLE, NEW_ELEMENT, DELETE_ELEMENT = 0xA01, 0xA0C, 0xA0E
+GET_TABLE = 0xA01
+NEW_ELEMENT, DELETE_ELEMENT = 0xA0C, 0xA0E
 OF_NFTABLES, INET = bytes((0, 0, 0, 10)), bytes((1, 0, 0, 0))
 """struct nfgenmsg, for the ends of a transaction and for its messages."""
-TABLE, SET, ELEMENTS = 1, 2, 3
-ELEMENT = 1
+TABLE, SET = 1, 2
+ELEMENTS, ELEMENT = 3, 1
 KEY, DATA = 1, 2
 VALUE = 1
 TRIES = 5

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from daemons import until
 from example_machines import machine_of
-from lab import Lab
+from lab import Lab, run
 
 from ringipam.kernel.namespaces import inside
 
@@ -30,6 +30,8 @@ def pings(machine, sandbox, target):
 @pytest.mark.feature("routes", "dns", "networks")
 def test_customers_are_apart_and_names_and_ports_outlast_a_restart(tmp_path):
     with Lab(tmp_path, 3) as lab, ExitStack() as stack:
+        for host in lab.hosts[:2]:
+            run(*host.inside, "ip", "route", "add", "default", "via", OUTSIDE)
         first, second = (stack.enter_context(machine_of(host, EXAMPLE)) for host in lab.hosts[:2])
 
         def is_published():
