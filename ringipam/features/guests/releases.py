@@ -76,8 +76,8 @@ class GuestsAsker:
         self.has_guests = True
         self._wirings.note_return(request.caller)
         holders = {None, *request.leases.values()}
-        while release := next((ended for ended, holder in self._releases.items() if holder in holders), None):
-            await release.wait()
+        while releases := [ended for ended, holder in self._releases.items() if holder in holders]:
+            await releases[0].wait()
         self._wirings.note_admission(request.caller, request.leases.keys())
 
     def note_admitted(self, leases: Collection[Lease]) -> None:

@@ -1,5 +1,6 @@
 """No link outlives its lease, whatever happens to the caller, and a release lists no links."""
 
+import asyncio
 import subprocess
 import sys
 import time
@@ -11,8 +12,9 @@ from daemons import until
 from guest_hosts import RANGES, GuestHost, reaches
 from lab import Lab
 
-from ringipam import InUseError, NotFoundError
+from ringipam import AsyncClient, Guest, InUseError, NotFoundError
 from ringipam.kernel import guests
+from ringipam.kernel.namespaces import inside
 
 pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes")]
 KILLED_CALLER = """
@@ -86,6 +88,30 @@ def test_a_killed_caller_keeps_the_link_of_a_lease_that_is_held(host):
     (name,) = host.links()
 
     assert host.client.connect_guest(lease, tap=True).host_interface == name
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_calls_that_race_with_a_release_leave_no_link(host, is_cancelled):
+    async def race(client, delay_s):
+        lease = await client.allocate("vm")
+        calls = [asyncio.create_task(client.connect_guest(lease, tap=True)) for _ in range(3)]
+        await asyncio.sleep(delay_s)
+        releasing = asyncio.create_task(client.release(lease))
+        await asyncio.sleep(0.001)
+        if is_cancelled:
+            for call in calls:
+                call.cancel()
+        await releasing
+        return await asyncio.gather(*calls, return_exceptions=True)
+
+    async def main():
+        async with AsyncClient(host.socket) as client:
+            return [outcome for step in range(12) for outcome in await race(client, step / 1000)]
+
+    found = inside(host.namespace, lambda: asyncio.run(main()))
+
+    assert set(map(type, found)) <= {Guest, NotFoundError, asyncio.CancelledError}
+    until("the links are gone", lambda: not host.links())
 
 
 def outcomes(*calls):
