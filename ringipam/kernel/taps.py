@@ -10,7 +10,9 @@ from typing import NamedTuple
 from ringipam.kernel.links import ETHERNET
 from ringipam.kernel.netlink import attributes, number_in
 
-TUNSETIFF, TUNSETPERSIST, TUNSETOWNER = 0x400454CA, 0x400454CB, 0x400454CC
+TUNSETIFF = 0x400454CA
+TUNSETPERSIST = 0x400454CB
+TUNSETOWNER = 0x400454CC
 SIOCSIFHWADDR = 0x8924
 TAP_WITHOUT_HEADERS = 0x0002 | 0x1000
 MULTI_QUEUE = 0x0100
