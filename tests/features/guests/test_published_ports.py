@@ -166,6 +166,17 @@ def test_the_c_library_lists_a_link_with_the_most_ports(host):
     assert {name for _, name in inside(host.namespace, socket.if_nameindex)} >= set(host.links())
 
 
+@pytest.mark.needs("iptables")
+def test_a_port_passes_a_forward_policy_such_as_that_of_docker(host, lan):
+    _, guest = start(host, "guarded", {8350: 80})
+    host.sh("iptables -P FORWARD DROP")
+
+    with serving(guest, 80) as server:
+        for caller in lan, guest:
+            until("the port is open", lambda caller=caller: call(caller, HOST, 8350, server))
+    host.sh("iptables -P FORWARD ACCEPT")
+
+
 def test_a_port_returns_after_a_flush_and_outlasts_the_daemon_but_not_its_guest(host, lan):
     _, lasting = start(host, "lasting", {8400: 80})
     _, ending = start(host, "ending", {8401: 80})

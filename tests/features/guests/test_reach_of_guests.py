@@ -251,6 +251,8 @@ def test_a_daemon_of_release_0_6_connects_only_open_guests_and_they_stay_open_af
         host.launch()
     with pytest.raises(RequestError, match=r'upgrade it to release 0\.7, or give reach="hosts"'):
         start(host, "refused")
+    with pytest.raises(RequestError, match="cannot publish ports"):
+        start(host, "refused", reach="hosts", ports={PORT: 80})
     assert host.links() == []
     leases, namespace = start(host, "old", reach="hosts")
 
