@@ -9,6 +9,7 @@ import re
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
 from pathlib import Path
 
 from ringipam.forks import hide_from_children
@@ -126,9 +127,14 @@ def connected_namespaces(netlink: Netlink) -> Iterator[Path]:
                     yield path
 
 
+@cache
+def _c_library() -> ctypes.CDLL:
+    return ctypes.CDLL(None, use_errno=True)
+
+
 def _call(function: str, *arguments: int | bytes) -> None:
     """Call a function of the C library. Python has `os.unshare` only since 3.12, and no `umount`."""
-    c_function = getattr(ctypes.CDLL(None, use_errno=True), function)
+    c_function = getattr(_c_library(), function)
     if c_function(*arguments) != 0:
         code = ctypes.get_errno()
         raise OSError(code, f"{function}: {os.strerror(code)}")
