@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from hashlib import sha256
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import Struct, convert
 
@@ -87,3 +87,17 @@ def docker_names(words: Iterable[str]) -> dict[Cidr, str]:
 def name_at(names: Mapping[Cidr, str], address: int) -> str | None:
     """Return the name of the Docker network that has an address, or None."""
     return next((name for subnet, name in names.items() if address in subnet.range), None)
+
+
+class Apart(NamedTuple):
+    tenants: Networks = Networks()
+    docker: Mapping[str, Mapping[Cidr, str]] = {}
+    """Peer → the names of its Docker networks. Empty while the plan opens them."""
+    closes_docker: bool = True
+
+    @property
+    def needs_filter(self) -> bool:
+        return bool(self.tenants or self.docker)
+
+    def docker_name(self, peer: str, address: int) -> str | None:
+        return name_at(self.docker[peer], address) if peer in self.docker else None

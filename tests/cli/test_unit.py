@@ -66,7 +66,7 @@ def test_the_daemon_starts_before_the_services_of_runtimes_and_needs_none_of_the
     assert all(name.endswith(".service") for name in before), (
         "a socket starts before the network: that would be a cycle"
     )
-    assert needed == {"network-online.target"}
+    assert needed == {"network-online.target", "ringipam-docker.socket"}
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze")

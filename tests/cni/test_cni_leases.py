@@ -13,7 +13,7 @@ from calling import IPRANGE, SUBNET, Host, Netns, conf, open_host
 from support.cni_networks import BOTH, DUAL, PTP, TWO
 
 from ringipam.api.leases import AllocateAll, Release
-from ringipam.api.request import Answer, Verb
+from ringipam.api.request import Answer, Verb, as_json
 from ringipam.api.views import ShowStatus
 from ringipam.errors import StoreError
 
@@ -383,7 +383,7 @@ class Saying:
 
     async def ask(self, verb: Verb) -> Answer:
         answer = await self._node.ask(verb)
-        return {**answer, **self._status} if verb == ShowStatus() and isinstance(answer, dict) else answer
+        return {**as_json(answer), **self._status} if verb == ShowStatus() else answer
 
 
 NOTHING_YET = [{"range": IPRANGE, "owned": 0, "free": 0, "range_free": 0}]

@@ -262,6 +262,7 @@ VIEWS: dict[type, dict[str, object]] = {
                 "linked": True,
                 "protocol": 1,
                 "ignored": 0,
+                "release": None,
             }
         ]
     },

@@ -2,31 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import NamedTuple
-
 from ringipam.core.members.told import told, told_version
 from ringipam.core.state import State
-from ringipam.model.address import Cidr
-from ringipam.model.apart import DOCUMENTS, OF_DOCKER, docker_names, is_apart, name_at, subnets_of_tenants
-from ringipam.model.networks import Networks
+from ringipam.model.apart import DOCUMENTS, OF_DOCKER, Apart, docker_names, is_apart, subnets_of_tenants
 
 DOCKER_NETWORKS = "docker-networks"
 """The kind of list in which each host tells `SUBNET=NAME`."""
-
-
-class Apart(NamedTuple):
-    tenants: Networks = Networks()
-    docker: Mapping[str, Mapping[Cidr, str]] = {}
-    """Peer → the names of its Docker networks. Empty while the plan opens them."""
-    closes_docker: bool = True
-
-    @property
-    def needs_filter(self) -> bool:
-        return bool(self.tenants or self.docker)
-
-    def docker_name(self, peer: str, address: int) -> str | None:
-        return name_at(self.docker[peer], address) if peer in self.docker else None
 
 
 def apart_version(state: State) -> object:

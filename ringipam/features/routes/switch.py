@@ -178,7 +178,7 @@ class TunnelSwitch(Part):
         changes = {SWITCH: content} if before != [content] else {}
         if changes := changes | ({ATTEMPT: ""} if self.shared.contents.get(ATTEMPT) else {}):
             self.shared.change(changes)
-        return before[:1] != [content]
+        return (before[0] if before else "") != content
 
     def _switch_off(self, request: int) -> None:
         def answer(found: Unconfirmed) -> None:
@@ -186,7 +186,8 @@ class TunnelSwitch(Part):
             warnings = [f"the containers of a host are cut off until it has switched too: {reason}"] if reason else []
             self._switching_off.answer(request, SwitchedReport("off", has_changed, warnings))
 
-        has_changed = self._write("")
+        was_withholding = is_withholding(self.settings, self.shared)
+        has_changed = self._write("") or was_withholding
         self._switching_off.add(request, None)
         self._receipts.collect(KIND, (SWITCH, ATTEMPT), answer)
 

@@ -9,9 +9,9 @@ last piece. So the host then asks the members for the hash of their tokens, unti
 from __future__ import annotations
 
 from ringipam.core.members.receipts import Unconfirmed
-from ringipam.core.members.shared import TOKEN
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
+from ringipam.model.plan import TOKEN
 
 AGAIN_MS = 250
 DIFFERENCES_MAX = 40

@@ -10,14 +10,13 @@ import re
 from collections.abc import Mapping
 from hmac import compare_digest
 
-from ringipam.core.members.shared import TOKEN
 from ringipam.core.peer import Peer
 from ringipam.features.tenants.catching_up import may_miss_revocations
 from ringipam.features.tenants.confinement import Confinement
 from ringipam.features.tenants.tables import Tenant, pools_of_tenants
 from ringipam.features.tenants.tokens import FORM, digest, read_token
 from ringipam.model.apart import TENANT
-from ringipam.model.plan import read_table
+from ringipam.model.plan import TOKEN, read_table
 from ringipam.server.callers import Caller
 
 SHARED_TOKEN = re.compile(FORM)

@@ -12,7 +12,6 @@ from ringipam.api.request import Verb
 from ringipam.core.durable import Stored
 from ringipam.core.learning import check_has_ring
 from ringipam.core.members.receipts import Unconfirmed
-from ringipam.core.members.shared import TOKEN
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.waiting import Waiting
@@ -32,7 +31,7 @@ from ringipam.features.tenants.tables import Tenant, withheld
 from ringipam.features.tenants.tokens import GENERATION, Token, generation_of, read_token
 from ringipam.model.apart import TENANT
 from ringipam.model.names import names_text
-from ringipam.model.plan import Plan, read_table
+from ringipam.model.plan import TOKEN, Plan, read_table
 from ringipam.model.text import probably_meant
 from ringipam.model.times import time_text
 

@@ -16,7 +16,7 @@ from typing import Annotated, Literal
 
 from msgspec import DecodeError, Meta, Struct, json
 
-from ringipam.core.members.shared import TOKEN
+from ringipam.model.plan import TOKEN
 
 Role = Literal["read", "allocate", "admin"]
 

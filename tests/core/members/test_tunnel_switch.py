@@ -84,7 +84,7 @@ def test_the_option_in_a_running_ring_withholds_packets_until_the_tunnels_are_on
 def test_tunnels_off_allows_plain_packets_also_in_a_ring_that_never_had_tunnels() -> None:
     world = ring_with_a_late_wish()
 
-    assert [answer(world, "h2", OFF)["changed"] for _ in range(2)] == [True, False]
+    assert [answer(world, "h1", OFF)["changed"] for _ in range(2)] == [True, False]
     world.crash("h1")
     world.restart("h1")
     world.run_for(5_000)
