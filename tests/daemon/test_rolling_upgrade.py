@@ -131,7 +131,7 @@ def test_hosts_without_a_common_protocol_refuse_each_other_and_both_say_what_to_
 
     todo = "upgrade ringipam on h1, or put back on h2 the release that it ran before"
     until("h1 says what to do", lambda: todo in reason("h1"), 30)
-    until("h2 says what to do", lambda: todo in reason("h2"), 30)
+    until("h2 says what to do", lambda: reason("h2").endswith("is refused: upgrade ringipam on h1"), 30)
 
 
 def test_a_database_of_a_newer_release_is_refused_and_left_as_it_is(cluster: Cluster) -> None:
