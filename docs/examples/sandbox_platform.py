@@ -20,7 +20,7 @@ def start(customer: str, name: str, *options: str) -> str:
     sandbox = f"{customer}.{name}"
     pairs = [option.split(":") for option in options if option != "offline"]
     ports = {outer: int(inner) for outer, inner in pairs}
-    host.create_network(customer, size=24)  # the sandboxes of other customers cannot reach it
+    host.create_network(customer, size=24)  # other customers reach only its published ports
     lease = host.allocate(sandbox, pool=customer, labels={**OURS, "dns": name})
     if not (NAMESPACES / sandbox).exists():
         subprocess.run(["ip", "netns", "add", sandbox], check=True)

@@ -26,7 +26,7 @@ NUMBERS = range(1, 65536)
 EXAMPLE = '{8080: 80, "53/udp": 53}'
 KINDS = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 EVERYWHERE = parse_address("0.0.0.0"), parse_address("::")
-VANISH_S, LOOK_S = 0.5, 0.02
+PORT_FREED_S, LOOK_S = 0.5, 0.02
 """The kernel removes the link of a namespace that has ended a moment later. A new guest with its port waits for it."""
 
 
@@ -53,7 +53,7 @@ def ports_in(given: object) -> Ports | None:
 
 def check_free(host: Netlink, wanted: Ports | None, link: GuestLink | None) -> None:
     """Raises InUseError if a program, or another link than this one, has one of the ports."""
-    end_s = time.monotonic() + VANISH_S
+    end_s = time.monotonic() + PORT_FREED_S
     for port in wanted or ():
         while (refusal := _refusal(host, port, link)) is not None:
             if time.monotonic() >= end_s:

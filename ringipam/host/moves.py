@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
+import trio
+
 from ringipam.api.moves import AnswerQuestion, ListCallers, PlaceGuest, Question, TakeQuestions
 from ringipam.core.peer import Peer
 from ringipam.errors import RingIpamError
@@ -18,6 +20,8 @@ from ringipam.kernel.routes import may_change_routes
 from ringipam.kernel.workers import in_worker
 from ringipam.model.lease import Lease
 from ringipam.node.node import Node
+
+RETRY_S = 0.5
 
 
 async def bring_here(node: Node, lease: Lease, caller: str) -> None:
@@ -71,8 +75,22 @@ async def _disconnect_at_leave(node: Node) -> None:
         watch.take()
         node.may_hold(read)
     if may_change_routes():
+        await _disconnect_for_good(node, leases)
+
+
+async def _disconnect_for_good(node: Node, leases: list[Lease]) -> None:
+    """Repeat the removal while it fails, or while an admitted caller may still make a link."""
+    callers: list[str] = []
+    with suppress(RingIpamError):  # the disk fails
+        for lease in leases:
+            callers += (await answer_to(node, ListCallers(lease))).marks
+    while True:
+        is_wiring = any(map(has_mark, callers))
         with going_on():
             await in_worker(_disconnect, leases)
+            if not is_wiring:
+                return
+        await trio.sleep(RETRY_S)
 
 
 def _disconnect(leases: list[Lease]) -> None:

@@ -89,6 +89,18 @@ class Moves(Part):
         held = (change for change in self.register.changes.values() if change.held)
         return [change.lease for change in held if place_of(change).host == self.settings.name]
 
+    def has_ended(self, lease: Lease) -> bool:
+        """Whether the link of a lease must go. Its holder may have got the address again, and be connected elsewhere.
+
+        A register that knows nothing of the address, as after a rejoin, proves no end.
+        """
+        change = self.register.changes.get(lease.at)
+        if change is None:
+            return False
+        if not change.held or change.lease.id != lease.id:
+            return True
+        return change.lease.lease != lease.lease and place_of(change).host != self.settings.name
+
     def _stay_of(self, lease: Lease) -> Stay | None:
         stay = self._stays.get(lease.at)
         return stay if stay is not None and stay.lease == lease.lease else None

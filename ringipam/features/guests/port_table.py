@@ -66,6 +66,7 @@ def content(ports: Iterable[Published]) -> str:
 
 def _chains() -> dict[str, list[str]]:
     answers = f"iifgroup {GUESTS} ct direction reply ct status dnat"
+    translated = f"oifgroup != {GUESTS} ct direction original ct status dnat"
     return {
         "arriving": ["type nat hook prerouting priority -101", *_translations()],
         "from_this_host": [
@@ -77,6 +78,11 @@ def _chains() -> dict[str, list[str]]:
             "type nat hook postrouting priority 97",  # before other tables, which keep the source among containers
             f"oifgroup {GUESTS} ct original ip saddr {LOOPBACK} snat ip to {GATEWAY}",
             *(f"{ip} saddr . {ip} daddr @to_itself{family} masquerade" for family, ip in PROTOCOLS.items()),
+        ],
+        "ended": [
+            "type filter hook postrouting priority 0",
+            # While nobody keeps this table, a port outlives its guest. The address may have a new holder elsewhere.
+            *(f"{translated} {ip} daddr . {ip} daddr @to_itself{family} drop" for family, ip in PROTOCOLS.items()),
         ],
         "from_loopback": [
             "type filter hook output priority -150",

@@ -120,7 +120,7 @@ class GuestsAsker:
         ended: list[Lease] = []
 
         def read(peer: Peer) -> bool:
-            ended.extend(lease for lease in self._lasting.values() if not _is_held(lease, peer))
+            ended.extend(lease for lease in self._lasting.values() if peer.moves.has_ended(lease))
             return True
 
         self._node.may_hold(read)
@@ -193,9 +193,3 @@ class GuestsAsker:
         finally:
             del self._releases[ended]
             ended.set()
-
-
-def _is_held(lease: Lease, peer: Peer) -> bool:
-    """A register that knows nothing of the address, as after a rejoin, proves no end."""
-    change = peer.state.register.changes.get(lease.at)
-    return change is None or (change.held and change.lease.id == lease.id)

@@ -9,7 +9,7 @@ from support.verbs import answer, cut_off, lose_disk, refusal, restart, submit, 
 from support.worlds import world_of
 
 from ringipam.api.cluster import Leave, RemovePeers
-from ringipam.api.leases import Allocate, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.api.moves import AnswerQuestion, ListCallers, PlaceGuest, TakeQuestions
 from ringipam.core.wire.leases import LastingAnswer
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
@@ -203,3 +203,17 @@ def test_beside_the_release_before_a_guest_is_connected_only_where_it_was_leased
 
     answer(world, "h1", PlaceGuest(lease, "caller"))
     refusal(world, "h2", PlaceGuest(lease, "caller"), NotReadyError, "runs release 0.6: upgrade it")
+
+
+def test_a_link_ends_if_its_holder_has_got_the_address_again_on_another_host(cluster: Cluster) -> None:
+    world, old = cluster.world, cluster.lease
+    cluster.move("h2")
+    assert not world.hosts["h2"].peer.moves.has_ended(old)
+    world.crash("h2")
+    world.run_for(15_000)
+    answer(world, "h1", Release("machine:vm"))
+    answer(world, "h1", ClaimAddress("machine:vm", old.at, old.prefix_len, 5_000, class_="machine"))
+
+    restart(world, "h2", run_ms=15_000)
+
+    assert world.hosts["h2"].peer.moves.has_ended(old)

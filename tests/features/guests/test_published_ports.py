@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 from daemons import until, warnings
-from guest_hosts import RANGES, GuestHost, udp_in
+from guest_hosts import RANGES, GuestHost, shell, udp_in
 from lab import Lab
 
 from ringipam import InUseError, RequestError
@@ -203,3 +203,21 @@ def test_a_port_returns_after_a_flush_and_outlasts_the_daemon_but_not_its_guest(
 def test_wrong_ports_are_refused(ports):
     with pytest.raises(RequestError, match="ports"):
         ports_in(ports)
+
+
+def test_the_port_of_an_ended_guest_reaches_no_new_holder_while_the_daemon_is_down(host, lan):
+    leases, _ = start(host, "ended", {"8500/udp": 8500})
+    address = str(leases[0].address)
+    host.stop(signal.SIGKILL)
+    host.client.disconnect_guest(leases)
+    shell(lan, f"ip address add {address}/32 dev lo")
+    host.sh(f"ip route add {address} via 192.168.77.2")
+
+    with udp_in(lan, address, 8500) as new_holder, udp_in(host.namespace, "0.0.0.0") as sender:
+        with suppress(PermissionError):  # the kernel tells a local sender of the drop
+            sender.sendto(b"by the port", (HOST, 8500))
+        sender.sendto(b"directly", (address, 8500))
+        assert new_holder.recv(64) == b"directly"
+
+    host.sh(f"ip route delete {address}")
+    host.launch(*OPTIONS)
