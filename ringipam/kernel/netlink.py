@@ -38,7 +38,8 @@ CREATE = 0x400
 APPEND = 0x800
 
 NESTED = 0x8000
-RECEIVE_BYTES = 1 << 18
+RECEIVE_BYTES = 96 << 10
+"""A link has up to 64 KiB of names. From 128 KiB on, the C library may map memory anew for each message."""
 
 HEADER = struct.Struct("=IHHII")
 ATTRIBUTE = struct.Struct("=HH")
