@@ -29,6 +29,7 @@ def lab(tmp_path):
     with Lab(tmp_path, 2, *RANGES, host_type=GuestHost) as lab:
         for host in lab.hosts:
             host.sh(f"ip address add fd77::{host.number}/64 dev br0 nodad")
+        lab.hosts[0].sh("ip route replace default via 192.168.77.2")
         yield lab
 
 
@@ -136,7 +137,7 @@ def test_a_host_sweeps_an_address_that_it_gives_to_another_host(lab):
     """The release is older than the daemon, and its rest is over. So nothing else causes a sweep."""
     host, other = lab.hosts
     tracking = "type filter hook output priority 0; ct state new"
-    host.sh(f"nft 'add table ip t; add chain ip t c {{ {tracking}; }}'; ip route add default via {other.address}")
+    host.sh(f"nft 'add table ip t; add chain ip t c {{ {tracking}; }}'; ip route replace default via {other.address}")
     host.sh("sysctl -qw net.netfilter.nf_conntrack_udp_timeout=600")
     lab.launch_all("--init", "seed=h1,h2")
     host.client.prime()

@@ -209,7 +209,7 @@ def test_a_host_without_nft_is_named_and_left_out(site: Site, pods: Pods) -> Non
     h1, _, h3 = site.machines
     assert [one["host"] for one in h1.view("networks")["left_out"]] == ["h3"]
     assert any("h3 cannot keep networks apart" in text for text in h1.view("status")["warnings"])
-    with pytest.raises(PluginError, match=r"ringipam\.networks"):
+    with pytest.raises(PluginError, match="left out of the networks, as it has found no working nft"):
         start_pod(h3, "shop", "shop3")
 
     outsiders = start_pod(h3, "plain", "plain3"), Box("h3", h3.inside)
