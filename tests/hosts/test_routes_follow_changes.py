@@ -19,6 +19,7 @@ from ringipam.core.wire.members import Health, Member
 from ringipam.features.routes.requests import FindRoutes
 from ringipam.features.routes.rules import NextHops
 from ringipam.features.routes.table import BATCH
+from ringipam.features.routes.unused import UnusedRanges
 from ringipam.kernel.links import add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
@@ -60,7 +61,7 @@ def news(chance: random.Random, number: int) -> Rumour:
 
 def made_anew(solo: Solo) -> dict[Cidr, str]:
     """Return prefix → host from a part that has seen no change."""
-    NextHops(solo.peer.state, solo.peer.disputes).verbs()[FindRoutes](0, FindRoutes())
+    NextHops(solo.peer.state, solo.peer.disputes, UnusedRanges(solo.peer.state)).verbs()[FindRoutes](0, FindRoutes())
     solo.submit(FindRoutes())  # carries out the effects
     return {one.prefix: one.host for one in solo.structs[0].others}
 
