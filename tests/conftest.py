@@ -38,6 +38,13 @@ def _without_the_network_of_this_machine() -> Generator[None]:
         yield
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Each worker of `make test` would import the files whose tests are all long."""
+    name = collection_path.as_posix().removeprefix(f"{Path(__file__).parent}/")
+    is_long = any("" in tables.get(name, {}) and "but" not in tables[name] for tables in (LONG, BEYOND_CI))
+    return True if is_long and config.getoption("markexpr") == "not long" else None
+
+
 @pytest.hookimpl(tryfirst=True)  # before `-m` looks at the markers
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Run files with slow tests first, so that no worker starts one when the others have finished. Skip tests that need
@@ -62,7 +69,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def _is_listed(item: pytest.Item, tables: dict[str, dict[str, str]]) -> bool:
     file = item.nodeid.partition("::")[0].removeprefix("tests/")
-    return item.name.removeprefix("test_").startswith(tuple(tables.get(file, ())))
+    rows = tables.get(file, {})
+    name = item.name.removeprefix("test_")
+    return name.startswith(tuple(rows)) and not ("but" in rows and name.startswith(rows["but"]))
 
 
 def _lacks_a_feature(item: pytest.Item) -> bool:

@@ -28,6 +28,8 @@ def test_a_list_of_long_tests_names_tests_and_files_that_exist(listed: str) -> N
     for name, rows in tomllib.loads((tests / listed).read_text()).items():
         if name.startswith("features/") and name.split("/")[1] not in FEATURES:
             continue
+        if quick := rows.pop("but", ""):
+            assert f"def test_{quick}" in (tests / name).read_text(), (name, quick)
         for beginning, instead in rows.items():
             assert f"def test_{beginning}" in (tests / name).read_text(), (name, beginning)
             assert (tests / instead).exists(), instead

@@ -26,6 +26,7 @@ from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.lasting.rules import LastingRules
 from ringipam.core.leases.issuer import Issuer
 from ringipam.core.recovery.replica_merge import ReplicaMerge
+from ringipam.core.rounds.adoption import Adoption
 from ringipam.core.settings import name_of
 from ringipam.core.unleased.gateways import Gateways
 from ringipam.model.address import address_text
@@ -51,6 +52,7 @@ RULES: list[tuple[str, type, str, Callable[..., Iterable[int]]]] = [
     (LEASE, Admission, "must_keep_again", lambda yes, lease, *_: [lease.at] * yes),
     (LEASE, Admission, "may_begin_by_routes", lambda yes, address: [address] * yes),
     (LEASE, ReplicaMerge, "restorable", lambda found, _: [lease.at for lease in found[0]]),
+    (LEASE, Adoption, "_has_ended", lambda has_ended, lease: [lease.at] * (not has_ended)),
     (LEASE, GroupUse, "heir_of", lambda heir, lease: [lease.at] * bool(heir)),
     (REPEAT, Admission, "may_repeat", lambda yes, lease: [lease.at] * yes),
     (END, ReleaseRules, "without_holder", lambda leases, _: [lease.at for lease in leases]),
