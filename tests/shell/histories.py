@@ -261,7 +261,9 @@ class History:
         self.nursery.start_soon(self._visit, host.address, self._nonsense(), self.rng.below(4_000) / 1000)
 
     def _nonsense(self) -> bytes:
-        foreign = Hello(PROTOCOL_MIN, PROTOCOL_MAX, "x.1", (parse_cidr("203.0.113.0/24"),), "another", ":6783", 1, False, 1)
+        foreign = Hello(
+            PROTOCOL_MIN, PROTOCOL_MAX, "x.1", (parse_cidr("203.0.113.0/24"),), "another", ":6783", 1, False, 1
+        )
         newcomer = structs.replace(foreign, ranges=(self.address_range,), cluster="", observer=True)
         whole, two_names = frame(foreign), frame(newcomer) + frame(structs.replace(newcomer, peer="y.2"))
         return self.rng.pick(
