@@ -127,6 +127,7 @@ def test_a_host_sweeps_before_it_stops_also_for_a_guest_that_ended_before_its_st
         host.stop()
         host.client.disconnect_guest(alice)
         host.launch()
+        host.start_guest("bob")  # waits until the daemon has listed the connections
         host.client.release(alice)
         host.stop()
 

@@ -32,6 +32,9 @@ def lines(host: Host, script: str) -> list[str]:
 def test_without_networks_a_host_has_the_rules_routes_and_bridges_that_it_has_without_the_feature() -> None:
     with docker_hosts() as hosts:
         h1, h2 = hosts
+        plan = h1.directory / "plan.toml"
+        plan.write_text("[docker.networks]\napart = false\n")  # otherwise Docker's networks need a filter
+        ringipam(h1, "apply", str(plan), "--yes")
         for host in hosts:
             host.network("plain")
         near, far = start(h2, "near", "plain"), start(h1, "far", "plain")
