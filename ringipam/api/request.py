@@ -66,6 +66,8 @@ class Request(Struct, Generic[A], frozen=True, gc=False):
 
     operation: ClassVar[Operation]
     """Only if users can send it."""
+    is_routine: ClassVar[bool] = False
+    """Whether it leaves a calm host calm, unless it changes the ring, members or documents (core/timers.py)."""
 
     def ends_a_use(self) -> bool:
         """Whether it must not begin anew once it has waited, as the holder may have asked again meanwhile (S29)."""

@@ -66,7 +66,7 @@ class State:
         self.me = settings.peer
         self.rng = rng
         self.effects = Effects(now)
-        self.timers = Timers(self.effects)
+        self.timers = Timers(settings, self.effects)
         self.cancellers: list[Callable[[int], None]] = []
         """Each function is called with a request whose caller has gone (core/waiting.py)."""
         self.leases = LeaseBook(stored.leases.values())
