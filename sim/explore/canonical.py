@@ -34,6 +34,7 @@ IRRELEVANT = frozenset(
         "patience",  # no host is slow here
         "ring_changes",  # caches, and what tells whether they are outdated
         "recent_changes",
+        "encodings",
         "_gap",
         "_hashes",
         "_owners",
@@ -54,6 +55,7 @@ IRRELEVANT = frozenset(
         "_unsaved",
         "_last",
         "_came_by",
+        "_turn_ms",  # an exploration ends before a rumour is forgotten
         "_segments_key",  # a cache, and what tells whether it is outdated
         "_segments",
         "asked",  # about the last choice

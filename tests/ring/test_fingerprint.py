@@ -100,3 +100,16 @@ def test_one_token_is_one_piece(base: int) -> None:
 
 def test_no_addresses_make_no_pieces() -> None:
     assert split_range(Ring(Range(0, 8)), 5, 5) == []
+
+
+@given(st.data())
+def test_the_cache_holds_only_the_tokens_that_exist(data: st.DataObject) -> None:
+    whole = data.draw(address_ranges)
+    ring = data.draw(rings(whole))
+    fingerprint(ring, *whole, SALT)
+    fingerprint(ring, *data.draw(ranges(whole)), SALT)
+
+    ring.join(data.draw(rings(whole)).segments(*data.draw(ranges(whole))))
+
+    assert fingerprint(ring, *whole, SALT) == fingerprint(Ring.from_tokens(whole, ring.tokens()), *whole, SALT)
+    assert ring.encodings.keys() <= dict(ring.tokens()).keys()

@@ -6,7 +6,6 @@ own salt, so that two rings with the same fingerprint by chance are told apart i
 
 from __future__ import annotations
 
-from functools import lru_cache
 from hashlib import blake2b
 
 from ringipam.core.ring.ring import Ring
@@ -28,7 +27,7 @@ def encode_range(ring: Ring, lo: int, hi: int) -> bytes:
     starts, claims = ring.columns(lo, hi)
     # The number of tokens, and the end of the last one.
     head = len(starts).to_bytes(ADDRESS_SIZE, "big") + min(hi, ring.address_range.end).to_bytes(ADDRESS_SIZE, "big")
-    return head + b"".join(map(_encoded, starts, claims))
+    return head + b"".join(_encoded_tokens(ring.encodings, starts, claims))
 
 
 def salted_hash(said: bytes, salt: bytes) -> bytes:
@@ -44,9 +43,17 @@ def split_range(ring: Ring, lo: int, hi: int, parts: int = 16) -> list[Range]:
     return [Range(*ends) for ends in zip(bounds, [*bounds[1:], min(hi, ring.address_range.end)], strict=False)]
 
 
-@lru_cache(maxsize=1 << 16)
+def _encoded_tokens(cache: dict[int, bytes], starts: list[int], claims: list[Claim]) -> list[bytes]:
+    """Few tokens change between two exchanges. The first is not cached, as its start may lie inside a token."""
+    if not starts:
+        return []
+    tokens = zip(starts, claims, strict=True)
+    first = _encoded(*next(tokens))
+    return [first, *[cache.get(start) or cache.setdefault(start, _encoded(start, claim)) for start, claim in tokens]]
+
+
 def _encoded(start: int, claim: Claim) -> bytes:
-    """Encode a token. No encoding is the beginning of another. Cached, as few tokens change between two exchanges."""
+    """Encode a token. No encoding is the beginning of another."""
     owner = claim.owner.encode()
     writer = claim.writer.encode()
     stamp = b"%d %d %d %d " % (claim.epoch, claim.version, len(owner), len(writer))

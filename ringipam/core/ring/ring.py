@@ -88,7 +88,7 @@ class Ring:
     their address ranges and their tokens are equal.
     """
 
-    __slots__ = ("_bounds", "_claims", "address_range")
+    __slots__ = ("_bounds", "_claims", "address_range", "encodings")
 
     def __init__(self, address_range: Range) -> None:
         """Create a ring in which nobody owns anything."""
@@ -99,6 +99,8 @@ class Ring:
         """The start of each token, followed by the end of the address range."""
         self._claims = [NOBODY]
         """The claim of each token."""
+        self.encodings: dict[int, bytes] = {}
+        """The cache of fingerprint.py: the start of a token → its encoding. An entry ends with its token."""
 
     @classmethod
     def from_tokens(cls, address_range: Range, tokens: Iterable[tuple[int, Claim]]) -> Ring:
@@ -258,6 +260,11 @@ class Ring:
         ties: list[Changed] = []
         for first, last in pairwise(sorted({0, *gaps, len(theirs)})):
             self._sweep(theirs[first:last], changed, removed, put, ties)
+        if self.encodings:
+            for start in removed:
+                self.encodings.pop(start, None)
+            for start, _ in put:
+                self.encodings.pop(start, None)
         return Joined(tuple(changed), tuple(removed), tuple(put), tuple(ties))
 
     def check(self) -> None:

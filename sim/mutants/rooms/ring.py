@@ -19,7 +19,7 @@ MUTANTS = (
         (
             Edit(
                 encode_range,
-                'b"".join(map(_encoded, starts, claims))',
+                'b"".join(_encoded_tokens(ring.encodings, starts, claims))',
                 'b"".join(start.to_bytes(ADDRESS_SIZE, "big") for start in starts)',
             ),
         ),

@@ -97,3 +97,13 @@ def test_a_rumour_can_be_asked_for_a_while_after_its_last_offer_and_is_then_forg
 
     assert [rumour.segments for rumour in late] == [NEWS]
     assert rumours.wanted(want) == []
+
+
+def test_a_rumour_is_remembered_for_a_minute_and_forgotten_after_two() -> None:
+    rumours = Rumours()
+    for second in range(1, 600):
+        rumours.mark_seen(second)
+        rumours.offers((), 1_000 * second)
+
+        assert all(map(rumours.seen, range(max(1, second - 59), second + 1)))
+        assert rumours.counts()["rumours seen"] <= 120
