@@ -35,9 +35,9 @@ from ringipam.core.durable import Change
 from ringipam.core.events import Send
 from ringipam.core.holders.holders import Holders
 from ringipam.core.identity.history import History
-from ringipam.core.members.shared import STAYS, TWICE, SharedDocuments
+from ringipam.core.members.kinds import NEEDS, STAYS, TWICE
+from ringipam.core.plan.current import CurrentPlan
 from ringipam.core.ring.quarantine import Rows
-from ringipam.core.unleased.address_reports import NEEDS
 from ringipam.core.unwired import never
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Ack, Ping, Standing
@@ -73,9 +73,9 @@ class Passing:
     agreement (S34).
     """
 
-    def __init__(self, history: History, shared: SharedDocuments, holders: Holders) -> None:
+    def __init__(self, history: History, planned: CurrentPlan, holders: Holders) -> None:
         self._history = history
-        self._shared = shared
+        self._planned = planned
         self._holders = holders
         self._in_the_way: set[str] = set()
         """The numbers of the leases that cover an address of a group."""
@@ -84,11 +84,11 @@ class Passing:
 
     def is_passable(self, changes: Sequence[Change]) -> bool:
         """Whether the state of groups is the same with and without this record. Call it for each record."""
-        if not self._shared.group_at or self._history.fenced:
+        if not self._planned.group_at or self._history.fenced:
             return False
         if all(map(self._is_unrelated, changes)):
             return True
-        self._in_the_way = {lease.lease for at in self._shared.group_at for lease in self._holders.held(at, at + 1)}
+        self._in_the_way = {lease.lease for at in self._planned.group_at for lease in self._holders.held(at, at + 1)}
         return False
 
     def _is_unrelated(self, change: Change) -> bool:
@@ -110,9 +110,9 @@ class Passing:
 
     def _covers_group(self, lease: Lease) -> bool:
         if lease.class_ != BLOCK:
-            return lease.at in self._shared.group_at
+            return lease.at in self._planned.group_at
         start, end = lease.span
-        return any(start <= at < end for at in self._shared.group_at)
+        return any(start <= at < end for at in self._planned.group_at)
 
 
 def send_passing(link: int, envelope: Envelope) -> Send:

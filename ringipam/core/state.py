@@ -23,8 +23,10 @@ from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.ownership.possession import Possession
 from ringipam.core.ownership.ranges import Ranges
 from ringipam.core.passing import Passing
+from ringipam.core.plan.current import CurrentPlan
 from ringipam.core.recovery.replicas import Replicas
 from ringipam.core.rng import Rng
+from ringipam.core.rounds.adding import RangesBeingAdded
 from ringipam.core.settings import Settings
 from ringipam.core.timers import Timers
 from ringipam.core.unleased.addresses import UnleasedAddresses
@@ -71,21 +73,24 @@ class State:
         """Each function is called with a request whose caller has gone (core/waiting.py)."""
         self.leases = LeaseBook(stored.leases.values())
         self.history = History(stored, rng.fork().token(12).lower(), self.leases, self.effects)
-        self.former = FormerPeers(stored, self.history, self.effects)
         self.displaced = DisplacedLeases(stored, self.effects)
         self.members = Members(settings, stored, self.history, self.effects, rng.fork().shuffled)
-        self.shared = SharedDocuments(settings, stored, self.members, self.effects)
-        self.pools = self.shared.pools
+        self.shared = SharedDocuments(self.me, stored, self.members, self.effects)
+        self.former = FormerPeers(settings, stored, self.history, self.members, self.shared, self.effects)
+        self.planned = CurrentPlan(settings, stored, self.shared, self.effects)
+        self.pools = self.planned.pools
         self.address_names = AddressNames()
-        self.ranges = Ranges(settings, stored, self.pools, self.effects, self.shared.may_be_added)
+        self.ranges = Ranges(
+            settings, stored, self.pools, self.effects, RangesBeingAdded(self.shared, self.members).covers
+        )
         self.replicas = Replicas(stored, self.effects, self.members.gone)
         self.register = Register(stored, self.effects)
         self.possession = Possession(self, stored)
-        self.unleased = UnleasedAddresses(settings, self.ranges, self.shared, self.register, self.members, self.effects)
+        self.unleased = UnleasedAddresses(self)
         self.holders = Holders(self)
         self.gateways = Gateways(self)
         self.table = AddressTable(self, stored)
-        self.passing = Passing(self.history, self.shared, self.holders)
+        self.passing = Passing(self.history, self.planned, self.holders)
 
     def knows_documents(self) -> bool:
         """Whether this host has compared its documents since its start, or has nobody to compare with."""

@@ -148,7 +148,7 @@ class Views(Part):
                 *self._current_warnings(),
                 *self._links.refusals(alone=True).values(),
                 *self._doubts(),
-                *self.shared.warnings(),
+                *self.planned.warnings(),
                 *self._defaults.warnings(),
                 *(text for part in self._features for text in part.warnings()),
             ],
@@ -163,7 +163,7 @@ class Views(Part):
         hidden = self._links.dialler.warnings_about(set(silent), gone)
         found = [text for key, text in self.effects.warnings.items() if key not in hidden]
         # A peer whose host is back has a warning of its own.
-        names = names_text([name_of(peer) for peer in silent if not self.shared.successor_of(peer)])
+        names = names_text([name_of(peer) for peer in silent if not self.former.successor_of(peer)])
         if names and not self.history.fenced:
             found.append(
                 f"cannot reach {names} for more than a minute: `leave`, `range add` and removals wait for them. For"
@@ -243,7 +243,7 @@ class Views(Part):
         found += [
             f"two hosts are called {name}: on one of them run `ringipam leave`, then start it with an empty data"
             " directory and another --name"
-            for name in sorted(self.shared.namesakes)
+            for name in sorted(self.former.namesakes)
             if sum(name_of(peer) == name for peer in (self.me, *members.others())) > 1
         ]
         if former:
@@ -268,7 +268,7 @@ class Views(Part):
 
     def _successors(self) -> dict[str, str]:
         """Each silent member whose host came back without its data → the new peer of that host."""
-        return {peer: after for peer in self.members.others() if (after := self.shared.successor_of(peer))}
+        return {peer: after for peer in self.members.others() if (after := self.former.successor_of(peer))}
 
     def _upgrade_warnings(self) -> list[str]:
         found = []
@@ -342,7 +342,7 @@ class Views(Part):
         found = [
             f"{lease.address} of {holder_text(lease)} is also an address of the group {group}: give one of them"
             " another address"
-            for address, group in self.shared.group_at.items()
+            for address, group in self.planned.group_at.items()
             if self.ranges.of(address) is None
             for lease in (
                 *self.holders.leases_within(address, address + 1),
@@ -503,7 +503,7 @@ class Views(Part):
                 f"{name_of(removed)} was removed while it was running: run `ringipam rejoin` there, and then `ringipam"
                 f" conflicts resolve`. If it has rejoined, or is off for good, {remove}"
             )
-        if again := next(filter(self.shared.has_run_again, conflict.peers), ""):
+        if again := next(filter(self.former.has_run_again, conflict.peers), ""):
             return (
                 f"{again} has run again from another data directory, and may have given these addresses to other"
                 " holders here. Check that `ringipam list` shows every address in use here, with the right holder."

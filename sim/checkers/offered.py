@@ -53,7 +53,11 @@ def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) 
     virtual = tuple(address for _, address in of_groups(plan))
     peer = host.peer
     # A spare address stays a host's own until its daemon says that it has taken it down.
-    own = (*peer.state.unleased.own, *chain(*peer.state.shared.needs.values())) if isinstance(peer, Peer) else ()
+    own = (
+        (*peer.state.unleased.own, *chain(*peer.state.unleased.reports.needs.values()))
+        if isinstance(peer, Peer)
+        else ()
+    )
     kept = peer.state.pools.kept if isinstance(peer, Peer) else {}  # only a claim gets these, like those of groups
     blocks = [lease.block.range for lease in host.peer.leases.values() if lease.class_ == BLOCK]
     may_name_block = asked and verb.subnet is not None and not getattr(verb, "pool", "")

@@ -189,7 +189,7 @@ class Site:
         return {peer.state.me for peer in self._running(names)}
 
     def _issuable(self, peer: Peer, pool: str) -> list[Range]:
-        pools = peer.shared.pools
+        pools = peer.planned.pools
         if pool and pool not in pools.all:
             return []
         subnet = pools.all[pool].subnet if pool else self.world.address_range

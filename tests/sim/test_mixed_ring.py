@@ -189,7 +189,7 @@ def test_a_host_of_the_release_applies_a_plan() -> None:
     submit(world, "h1", Apply(Plan({"pods": Pool("10.0.0.0/25")})))
     world.run_for(5_000)
 
-    assert [[*host.peer.shared.plan.pool] for host in world.hosts.values()] == [["pods"]] * 2
+    assert [[*host.peer.planned.plan.pool] for host in world.hosts.values()] == [["pods"]] * 2
 
 
 @pytest.mark.parametrize("shelf", [0, 3])
@@ -201,7 +201,7 @@ def test_the_release_issues_addresses_of_an_unmanaged_pool_with_a_new_field(
     submit(world, "h2", Apply(Plan({"pods": NewerPool("10.0.0.0/24", managed=False, shelf=shelf)})))
     world.run_for(5_000)
     peers = [host.peer for host in world.hosts.values()]
-    assert [[*peer.shared.plan.pool] for peer in peers if peer] == [[] if shelf else ["pods"], ["pods"]]
+    assert [[*peer.planned.plan.pool] for peer in peers if peer] == [[] if shelf else ["pods"], ["pods"]]
 
     allocation = Allocate("c1", parse_cidr("10.0.0.0/24"), 5_000)
     if shelf:

@@ -97,7 +97,7 @@ class Admission(Part):
         if self.table.must_search(address, address + 1):
             return False
         is_new = verb.is_new or (verb.id.startswith("group:") and address not in self.holders.configured)
-        if verb.is_new and (names := self.shared.pools.gateways.get(address)):
+        if verb.is_new and (names := self.planned.pools.gateways.get(address)):
             raise InUseError(f"{shown} is the gateway of the pool {names[0]}")
         if not verb.id.startswith(("group:", GATEWAY)):
             if lasting_class(verb.id):
@@ -193,7 +193,7 @@ class Admission(Part):
             self.table.begin(lease)
             self.table.compare_with_lasting(lease)
         else:
-            self.displaced.add(lease)  # it gets the address when the rival ends
+            self.holders.displaced.add(lease)  # it gets the address when the rival ends
 
     # ── outside the ranges ───────────────────────────────────────────────────────────────────────
 

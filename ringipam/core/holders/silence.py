@@ -15,7 +15,7 @@ def why_owner_is_silent(part: Part, owner: str) -> str:
     name = name_of(owner) or "the host"
     if part.members.reachable(owner):
         return f"{name}, which owns the address, has not answered. Repeat the request, or see its `ringipam conflicts`"
-    if after := part.shared.successor_of(owner):
+    if after := part.former.successor_of(owner):
         return (
             f"{owner}, which owns the address, came back as {after}. Check that `ringipam list` on {name} shows every"
             f" address in use there, with the right holder. Switch off any other machine called {name}. Then run"
@@ -35,7 +35,7 @@ def about_absent_owner(part: Part, owner: str) -> str:
     """What to do if the owner of an address cannot be reached, as whole sentences; "" if it can be."""
     if not owner or owner == part.me or part.members.reachable(owner):
         return ""
-    if part.shared.successor_of(owner) or part.members.gone(owner):
+    if part.former.successor_of(owner) or part.members.gone(owner):
         return why_owner_is_silent(part, owner)
     return _start_or_remove(part, owner)
 
@@ -54,7 +54,7 @@ def _start_or_remove(part: Part, owner: str) -> str:
 
 def why_holders_are_unknown(part: Part, peers: Collection[str]) -> str:
     """Why these peers did not say who has an address, and what to do. The text follows their names in a sentence."""
-    if any(map(part.shared.successor_of, peers)):
+    if any(map(part.former.successor_of, peers)):
         return "may have lost leases: see `ringipam status`"
     if any(map(part.members.reachable, peers)):
         return "cannot say who has it: try again, or see `ringipam status` there"

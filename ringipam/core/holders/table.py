@@ -70,6 +70,7 @@ class AddressTable:
         self._effects = state.effects
         self._ranges = state.ranges
         self._shared = state.shared
+        self._planned = state.planned
         self._leases = state.leases
         self._register = state.register
         self._members = state.members
@@ -123,7 +124,7 @@ class AddressTable:
         """The addresses of a range that this host does not issue, even if it possesses them."""
         whole = cidr.range
         unused = tuple(self._unleased.without([whole]))
-        return _withheld(whole, tuple(self._ranges.reserved[cidr]), self._shared.pools.never_issued, unused)
+        return _withheld(whole, tuple(self._ranges.reserved[cidr]), self._planned.pools.never_issued, unused)
 
     # ── who gets what is free ────────────────────────────────────────────────────────────────────
 
@@ -174,7 +175,7 @@ class AddressTable:
 
     def look_ahead(self) -> None:
         """Search for strangers at the addresses that are issued next."""
-        pools = self._shared.pools
+        pools = self._planned.pools
         for span in (*self._ranges.prefetched, *(pool.subnet.range for pool in pools.all.values() if pool.managed)):
             self._unleased.look_ahead(self.space, pools.available(span), self._leases.block_over)
 
@@ -292,7 +293,7 @@ class AddressTable:
         catching up cannot tell whether the pool had DHCP back then, so it assumes DHCP.
         """
         is_catching_up = not (self._shared.compared and self._register.compared) and bool(self._members.others())
-        if ended.lease.class_ == MACHINE and (ended.address in self._shared.pools.had_dhcp or is_catching_up):
+        if ended.lease.class_ == MACHINE and (ended.address in self._planned.pools.had_dhcp or is_catching_up):
             self._holders.offered[ended.address] = self._effects.now + self._settings.offered_ms
             self._effects.put(keys.OFFERED.of(address_text(ended.address)), True)
 

@@ -15,7 +15,7 @@ def holder_meant(part: Part, holder: str) -> str:
     machine = machine_of(holder)
     if not machine or part.register.of_all(machine, held=True) or _was_only_leased(part, machine):
         return holder
-    return f"machine:{part.shared.machine_named(machine.removeprefix('machine:'))}{holder.removeprefix(machine)}"
+    return f"machine:{part.holders.machines.named(machine.removeprefix('machine:'))}{holder.removeprefix(machine)}"
 
 
 def holder_to_end(part: Part, holder: str) -> str:

@@ -2,7 +2,8 @@
 
 A host becomes a new peer when it rejoins or has lost data. Its former peer still owns addresses until an operator
 removes it, and other hosts may have replicas of the former peer's leases. This file records which former peers there
-are, and which members were asked for their replicas. recovery/recovery.py does the asking.
+are, and which members were asked for their replicas. recovery/recovery.py does the asking. The shared documents
+say what has become of the former peers of all hosts.
 """
 
 from __future__ import annotations
@@ -16,7 +17,10 @@ from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.identity.history import History
-from ringipam.core.settings import name_of
+from ringipam.core.members.kinds import FORMER, NAMESAKES
+from ringipam.core.members.members import Members
+from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.settings import Settings, name_of
 from ringipam.core.unwired import never
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.model.lease import CONTAINER, Lease
@@ -43,7 +47,19 @@ def still_asks(silent: Sequence[str]) -> str:
 
 
 class FormerPeers:
-    def __init__(self, stored: Stored, history: History, effects: Effects) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        stored: Stored,
+        history: History,
+        members: Members,
+        shared: SharedDocuments,
+        effects: Effects,
+    ) -> None:
+        self._me = settings.peer
+        self._name = settings.name
+        self._members = members
+        self._shared = shared
         self._history = history
         self._effects = effects
         self.formerly = keys.FORMERLY.read(stored.meta)
@@ -159,3 +175,58 @@ class FormerPeers:
             for peer in self._history.others()
             if any(peer not in answered for answered in heard) and peer not in removed
         ]
+
+    # ── what the shared documents say ────────────────────────────────────────────────────────────
+
+    @property
+    def namesakes(self) -> set[str]:
+        """The names that two hosts share. A shared name does not show whether a host came back as another peer."""
+        return {name.removeprefix(NAMESAKES) for name in self._shared.live(NAMESAKES)}
+
+    def who_must_confirm(self) -> list[str]:
+        """The members that must confirm this host's data. Its former peers that are not removed yet say nothing."""
+        return [
+            peer
+            for peer in self._members.others()
+            if name_of(peer) != self._name or self._members.reachable(peer) or self._name in self.namesakes
+        ]
+
+    def successor_of(self, peer: str) -> str:
+        """Return the new id of a silent peer whose host came back without its data. "" if the peer may be running."""
+        if peer == self._me or self._members.reachable(peer):
+            return ""
+        name = name_of(peer)
+        if f"{NAMESAKES}{name}" in self._shared.contents:
+            return ""
+        alive = (self._me, *filter(self._members.reachable, self._members.others()))
+        return next(
+            (
+                successor
+                for successor in alive
+                if name_of(successor) == name and not self._may_run_beside(successor, peer)
+            ),
+            "",
+        )
+
+    def _may_run_beside(self, successor: str, former: str) -> bool:
+        """Whether two peers of one name may both be running.
+
+        A host of release 0.1 has a peer for each address family. A newcomer only sees that neither peer was heard.
+        """
+        known = (member for peer in (successor, former) if (member := self._members.get(peer)))
+        return successor in self._members.not_upgraded or not any(member.incarnation for member in known)
+
+    def has_named_former(self, peer: str) -> bool:
+        """Whether this peer has announced that it has restored leases of `peer`."""
+        return any(seen.writer == self._me for seen in self._shared.seen(f"{FORMER}{peer}"))
+
+    def was_restored_by(self, peer: str) -> bool:
+        """Whether `peer` has announced that it has restored leases of this peer."""
+        return any(seen.writer == peer for seen in self._shared.seen(f"{FORMER}{self._me}"))
+
+    def has_run_again(self, peer: str) -> bool:
+        """Whether a former peer of this host has run since its leases were restored.
+
+        If so, the former peer may have issued the addresses of those leases again.
+        """
+        return f"{FORMER}{peer}" not in self._shared.contents and self.has_named_former(peer)

@@ -222,7 +222,7 @@ class Rejoins(Part):
     def _plan(self, verb: Rejoin, successor: str | None) -> RejoinReport:
         same_ring = self._stays_in_ring()
         owns_still = same_ring and not self.members.gone(self.me)
-        leases = [*self._kept_leases(), *self.displaced]
+        leases = [*self._kept_leases(), *self.holders.displaced]
         if not same_ring:
             leases += self._shared_leases()
         once = AFTER_REJOIN.format("removal" if owns_still else "rejoin")
@@ -245,9 +245,9 @@ class Rejoins(Part):
 
     def _with_machine(self, lease: Lease) -> Lease:
         """Note which hardware has a lease, as the other ring may have another machine of the same name."""
-        mac = self.shared.mac_of(machine_of(lease.id)) if machine_of(lease.id) and not lease.first_mac else ""
+        mac = self.holders.machines.mac_of(machine_of(lease.id)) if machine_of(lease.id) and not lease.first_mac else ""
         if lease.id == machine_of(lease.id) and not lease.first_mac:  # the name can have two documents here, or none
-            mac = self.shared.mac_for(lease) or lease.hardware
+            mac = self.holders.machines.mac_for(lease) or lease.hardware
         return lease.changed({FIRST_MAC: mac}) if mac else lease
 
     def _offered(self) -> list[int]:
@@ -267,7 +267,7 @@ class Rejoins(Part):
         plan = self._plan(verb, self._new_peer())
         same_ring = self._stays_in_ring()
         shared = self._shared_leases()
-        rivals = list(self.displaced)
+        rivals = list(self.holders.displaced)
         if verb.drop_leases:
             self.table.keep_only(list(self.leases.lasting.values()) if same_ring else ())  # users are no containers
             self.former.sought.clear()
@@ -297,11 +297,11 @@ class Rejoins(Part):
         """
         successor = self.former.successor
         self.effects.change(BeginAnew(successor))
-        self.shared.pass_server_on(successor)
+        self.holders.machines.pass_server_on(successor)
         source = self.me if same_ring else successor
         in_conflict = Intervals()
         for rival in rivals:
-            self.displaced.add(rival)
+            self.holders.displaced.add(rival)
             for piece in difference([rival.span], list(in_conflict.within(*rival.span))):
                 in_conflict.add(*piece)
                 peers = tuple(sorted({source, successor}))
@@ -311,7 +311,7 @@ class Rejoins(Part):
             self.effects.put(keys.RETURNS_TO, self.possession.cluster)
             self.former.needs_no_replica.update((self.me, *self.former.peers))
             self.former.store_needs_no_replica()
-            self.shared.store_had_dhcp()
+            self.planned.store_had_dhcp()
             self._after_reboot.pass_on()
             if self.former.sought:
                 self.former.store_sought()
@@ -321,8 +321,8 @@ class Rejoins(Part):
         self._restored, successor = None, self.former.successor
         self.table.keep_only(leases)
         for lease in leases:  # the old disk may have rivals that have ended since
-            self.displaced.end_for(lease)
-        self._begin_anew([*self.displaced, *rivals], same_ring=True)
+            self.holders.displaced.end_for(lease)
+        self._begin_anew([*self.holders.displaced, *rivals], same_ring=True)
         self.effects.put(keys.FORMER, former)
         self.effects.log(
             "warning",

@@ -42,7 +42,9 @@ class Servers(Part):
         if lease.class_ != MACHINE:
             return []
         found = (
-            peer for peer, subnets in self.shared.dhcp.items() if any(lease.at in subnet.range for subnet in subnets)
+            peer
+            for peer, subnets in self.holders.machines.dhcp.items()
+            if any(lease.at in subnet.range for subnet in subnets)
         )
         return [peer for peer in found if peer in self.members and not self.members.gone(peer)]
 
@@ -75,7 +77,7 @@ class Servers(Part):
     def check_mac(self, machine: str, mac: str) -> None:
         """Raise an error if an interface belongs to another machine."""
         owners = {machine_of(lease.id) for lease in self.register.of_mac(mac)}
-        if (name := self.shared.machine_of_mac.get(mac)) is not None:
+        if (name := self.holders.machines.of_mac.get(mac)) is not None:
             owners.add(machine_id(name))
         if others := owners - {machine}:
             raise InUseError(f"{mac} belongs to the machine {min(others).partition(':')[2]}")
@@ -85,20 +87,22 @@ class Servers(Part):
 
         Only the owner has the latest lease. Without a document of the machine, the sender's MAC address is accepted.
         """
-        mac = self.shared.mac_for(lease) or lease.hardware
+        mac = self.holders.machines.mac_for(lease) or lease.hardware
         is_late = wanted.labels == FOR_OTHER_HARDWARE and lease.mac == mac  # servers would refuse the running machine
         is_checked = mac and wanted.machine and (is_late or wanted.labels.get(MAC_LABEL))
         return {**wanted.labels, MAC_LABEL: mac} if is_checked else wanted.labels
 
     def hardware(self, name: str) -> set[str]:
         """The MAC addresses of a machine name. There are several if operators gave the name twice without knowing."""
-        leases = (lease for lease in self.register.of(machine_id(name)) if self.shared.as_here(lease).id == lease.id)
-        return self.shared.macs_of(name).union(filter(None, map(self.shared.mac_for, leases)))
+        leases = (
+            lease for lease in self.register.of(machine_id(name)) if self.holders.machines.as_here(lease).id == lease.id
+        )
+        return self.holders.machines.macs_of(name).union(filter(None, map(self.holders.machines.mac_for, leases)))
 
     def is_contested(self, lease: Lease, before: Lease) -> bool:
         """Whether a lease has got other hardware during a request whose caller may mean the old hardware (S30)."""
         name = lease.id.removeprefix("machine:")
-        return lease.hardware != before.hardware and before.hardware in self.shared.macs_of(name)
+        return lease.hardware != before.hardware and before.hardware in self.holders.machines.macs_of(name)
 
     def check_unique(self, name: str) -> None:
         """Raise an error if two machines got one name at once. Nobody can tell which machine a request means (S30)."""

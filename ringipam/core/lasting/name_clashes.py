@@ -21,7 +21,7 @@ class MachineNameClashes(Part):
     def as_here(self, lease: Lease) -> Lease:
         """Return what a lease from another ring becomes. Machines of several rings can have one name."""
         namesakes = self.register.of_all(machine_of(lease.id), held=True) if lease.first_mac else ()
-        return self.shared.as_here(lease, next(filter(None, map(_machine_mac, namesakes)), ""))
+        return self.holders.machines.as_here(lease, next(filter(None, map(_machine_mac, namesakes)), ""))
 
     def as_brought(self, lease: Lease) -> Lease:
         """Like `as_here`, before a lease enters this ring.
@@ -31,7 +31,7 @@ class MachineNameClashes(Part):
         name = machine_of(lease.id)
         if self.holders.is_pool_gateway(lease.at):
             lease = lease.changed({BROUGHT_GATEWAY: "1"})
-        here = self.shared.mac_of(name)
+        here = self.holders.machines.mac_of(name)
         if lease.first_mac and not here and self._has_unknown_namesake(lease):
             return as_device(lease)
         here = here or next(
@@ -39,7 +39,7 @@ class MachineNameClashes(Part):
         )
         if lease.first_mac or not here:
             return self.as_here(lease)
-        if lease.id != name and (self.shared.mac_of(lease.id) == here or self.register.of(lease.id)):
+        if lease.id != name and (self.holders.machines.mac_of(lease.id) == here or self.register.of(lease.id)):
             return lease  # that machine has this interface
         return as_device(lease)
 

@@ -27,7 +27,7 @@ from ringipam.core.durable import Stored
 from ringipam.core.holders.admission import Admission, Keeper
 from ringipam.core.identity.rejoin import store_brought
 from ringipam.core.lasting.lasting import Lasting
-from ringipam.core.members.shared import KEPT
+from ringipam.core.members.kinds import KEPT
 from ringipam.core.ownership.search import Searches, Waiter
 from ringipam.core.part import Part
 from ringipam.core.state import State
@@ -167,7 +167,7 @@ class LeasesFromOtherRing(Part):
         return True
 
     def _has(self, lease: Lease) -> bool:
-        return lease.lease in self.leases.by_number or lease.lease in self.displaced.keys
+        return lease.lease in self.leases.by_number or lease.lease in self.holders.displaced.keys
 
     def _is_keeper(self, lease: Lease) -> bool:
         """Whether this host keeps a lease as its own, or did until it was released."""

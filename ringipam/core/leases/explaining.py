@@ -173,7 +173,7 @@ class Explaining(Part):
             is_in_doubt = self.gateways.doubts_gateway(query.address)
         else:
             is_in_doubt = self.gateways.withholds(query.address)
-        is_of_group = query.address in self.shared.group_at
+        is_of_group = query.address in self.planned.group_at
         is_unsure = bool(self.history.fenced) or (self.history.unconfirmed and self.history.trusts_from_ms is None)
         found = AddressFound(query.number, leases, past, tuple(sorted(unready)), is_in_doubt, is_of_group, is_unsure)
         if asker == self.me:
@@ -231,16 +231,18 @@ class Explaining(Part):
     def _descriptions(self, address: int, leases: list[Lease]) -> dict[str, str]:
         names = (machine_of(lease.id).removeprefix("machine:") for lease in leases)
         found = {
-            f"machine {name}": self.shared.machines[name].description for name in names if name in self.shared.machines
+            f"machine {name}": self.holders.machines.by_name[name].description
+            for name in names
+            if name in self.holders.machines.by_name
         }
-        for kind, name in (("group", self.shared.group_at.get(address, "")), ("pool", self.pools.of(address))):
+        for kind, name in (("group", self.planned.group_at.get(address, "")), ("pool", self.pools.of(address))):
             found[f"{kind} {name}"] = description_in(self.shared.contents, f"{kind}/{name}")
         found["service"] = self.pools.kept.get(address, "")
         return {name: text for name, text in found.items() if text}
 
     def _user(self, address: int) -> str:
         """Name what uses an address without a lease, inside or outside the ranges. "" if nothing does."""
-        group = self.shared.group_at.get(address)
+        group = self.planned.group_at.get(address)
         users = " and ".join(filter(None, [f"the group {group}" if group else "", self.holders.stranger(address)]))
         return f"{users} ({IN_DOUBT})" if users and address in self.possession.in_conflict else users
 

@@ -65,7 +65,7 @@ class Issuer(Part):
             labels = {
                 key: value for key, value in labels.items() if key not in OURS_ONLY and not key.startswith(USED_BY)
             }
-            if mac := self.shared.mac_of(verb.id):
+            if mac := self.holders.machines.mac_of(verb.id):
                 labels = {**labels, MAC_LABEL: mac}
         # An allocation never picks an address that something already uses, but a claim can name that address.
         if issuable is None and (answer := self.holders.stranger(address)):

@@ -27,6 +27,6 @@ class CurrentApart:
             closes_docker = is_apart(contents, OF_DOCKER)
             lists = told(state, DOCKER_NETWORKS) if closes_docker else {}
             docker = {peer: docker_names(words) for peer, words in lists.items()}
-            self._apart = Apart(subnets_of_tenants(contents, state.shared.plan.pool), docker, closes_docker)
+            self._apart = Apart(subnets_of_tenants(contents, state.planned.plan.pool), docker, closes_docker)
             self._version = version
         return self._apart

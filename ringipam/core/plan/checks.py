@@ -17,7 +17,7 @@ class PlanChecks(Part):
     def check_new_virtual(self, plan: Plan) -> None:
         """Refuse new virtual addresses that somebody else is known to use."""
         for name, group in plan.group.items():
-            for address, length, _ in (place for place in group.placed if place[0] not in self.shared.group_at):
+            for address, length, _ in (place for place in group.placed if place[0] not in self.planned.group_at):
                 network = enclosing(address, length)
                 is_end = network.family == 4 and network.size > 2 and address not in network.issuable
                 if user := f"the network {network} itself" if is_end else self.holders.stranger(address):
@@ -32,7 +32,7 @@ class PlanChecks(Part):
 
     def check_not_routed(self, routed: Iterable[int]) -> None:
         """Refuse new virtual addresses that a container has by its routes, also if its host does not answer."""
-        if new := [at for at in routed if at not in self.shared.group_at and self.ranges.of(at) is None]:
+        if new := [at for at in routed if at not in self.planned.group_at and self.ranges.of(at) is None]:
             raise InUseError(
                 f"{address_text(min(new))} cannot be an address of a group: a route leads to it. "
                 "If no container has it, withdraw that route first"

@@ -113,7 +113,7 @@ class ReplicaMerge(Part):
         For a partial replica, `reached` is the later commit up to which it has some leases.
         """
         # The shared documents say whether `peer` has restored leases of this peer.
-        matters = self.is_of_this_boot(replica) or self.holders.is_learning or self.shared.was_restored_by(peer)
+        matters = self.is_of_this_boot(replica) or self.holders.is_learning or self.former.was_restored_by(peer)
         return matters and max(replica.commit, reached) > commit
 
     def may_have_claims(self, peer: str, found: Found) -> bool:
@@ -224,7 +224,7 @@ class ReplicaMerge(Part):
 
     def outliving_reboot(self, peer: str, leases: Iterable[Lease]) -> list[Lease]:
         """The leases from another boot that count: claims, blocks and marks whose addresses this peer would issue."""
-        if not self.shared.was_restored_by(peer):
+        if not self.former.was_restored_by(peer):
             return []
         lasting = (lease for lease in leases if lease.class_ != CONTAINER)
         return [lease for lease in lasting if self.possession.ring.at(lease.at).owner == self.me]

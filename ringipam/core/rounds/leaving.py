@@ -23,7 +23,7 @@ from ringipam.core.holders.wording import instead_of_release
 from ringipam.core.identity.former import still_asks
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.leases.releases import Releases
-from ringipam.core.members.shared import BY_OPERATORS, PLAN
+from ringipam.core.members.kinds import BY_OPERATORS, PLAN
 from ringipam.core.ownership.donor import Donor
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.recovery.claims_after_reboot import ClaimsAfterReboot
@@ -233,7 +233,7 @@ class Leaving(Part):
             return "spare addresses to be removed from the interfaces"
         if any(map(is_tunnel_address, self.leases)):
             return "this host's address to be removed from its tunnel"
-        if self.shared.dhcp.get(self.me):
+        if self.holders.machines.dhcp.get(self.me):
             return "the DHCP server of this host to stop"
         if (lease := self._restored()) is not None:
             return f"the release of {with_address(lease)}, whose lease came back from a copy: stop its holder first"
@@ -276,7 +276,7 @@ class Leaving(Part):
             self._asking.stop()
             self._requests.answer_all(FencedError(f"this host cannot leave any more: {self.history.fenced}"))
             return
-        if any(map(is_on_an_interface, self.leases)) or self.shared.dhcp.get(self.me):
+        if any(map(is_on_an_interface, self.leases)) or self.holders.machines.dhcp.get(self.me):
             return  # the daemon is about to end these leases and its DHCP server
         if self._restored() is not None:
             return

@@ -103,7 +103,7 @@ class Outcomes(Part):
         if outcome.done:
             held = (lease for start, end, _ in outcome.segments for lease in self.register.held_within(start, end))
             leases = [lease for lease in held if lease.adopted_from]
-            if peer in self.shared.dhcp:
+            if peer in self.holders.machines.dhcp:
                 leases += self.register.of_machines()
             changes = (self.register.changes[lease.at] for lease in leases)
             for page in pages([change for change in changes if change.claim.epoch == outcome.epoch], CHANGES_PAGE):

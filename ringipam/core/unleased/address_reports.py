@@ -13,8 +13,6 @@ from ringipam.core.ring.intervals import to_ranges
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_address
 
-NEEDS = "needs/"
-"""The document's name is this prefix and the id of the peer."""
 OWN = "its own address"
 TALKS = "an address that it talks to"
 FOUND = "a device that answered"

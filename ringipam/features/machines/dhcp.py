@@ -78,7 +78,7 @@ class Dhcp(LastingHooks):
 
         If it does not, `on_result` gets the reason. Without a server, it is called at once.
         """
-        mine = self.shared.dhcp.get(self.me, ())
+        mine = self.holders.machines.dhcp.get(self.me, ())
         wanted = frozenset(lease.at for lease in leases if any(lease.at in subnet.range for subnet in mine))
         if not wanted:
             on_result("")
@@ -138,7 +138,11 @@ class Dhcp(LastingHooks):
 
     def _wanted(self) -> dict[str, Pool]:
         """The pools that this host should serve."""
-        if self.history.fenced or self.members.me.standing is not Standing.MEMBER or self.shared.has_former_server:
+        if (
+            self.history.fenced
+            or self.members.me.standing is not Standing.MEMBER
+            or self.holders.machines.has_former_server
+        ):
             return {}
         wanted = (
             (name, pool)
@@ -149,7 +153,7 @@ class Dhcp(LastingHooks):
 
     def _allowed(self) -> dict[str, Pool]:
         """The parts of these pools that all members know of. A pool may have got another size since."""
-        told = [subnet for subnet in self.shared.dhcp.get(self.me, ()) if subnet not in self._notice.unknown]
+        told = [subnet for subnet in self.holders.machines.dhcp.get(self.me, ()) if subnet not in self._notice.unknown]
         allowed = {}
         for name, pool in self._wanted().items():
             if any(subnet.range.covers(pool.subnet.range) for subnet in told):
@@ -168,11 +172,11 @@ class Dhcp(LastingHooks):
         """
         if not self.possession.cluster or self.history.on_hold:
             return
-        if self.shared.has_former_server:
+        if self.holders.machines.has_former_server:
             if not is_settled:
                 return
             self._notice.publish(())  # it begins again like a new one
-        told = {str(subnet) for subnet in self.shared.dhcp.get(self.me, ())}
+        told = {str(subnet) for subnet in self.holders.machines.dhcp.get(self.me, ())}
         wanted = {str(pool.subnet) for pool in self._wanted().values()}
         new = (wanted - told) | set(map(str, self._notice.unknown))
         others = self.members.others()
@@ -216,7 +220,7 @@ class Dhcp(LastingHooks):
         """Answer the daemon if there are changes, or if somebody waits for its server."""
         if not self._parked.open or (self.history.on_hold and not self.history.fenced):
             return  # a fenced host ends its server
-        told = self.shared.dhcp.get(self.me, ())
+        told = self.holders.machines.dhcp.get(self.me, ())
         served = self._allowed()
         is_new = self._is_new or served != self._served
         if is_new:

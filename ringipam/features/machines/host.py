@@ -80,7 +80,7 @@ class DhcpKeeper:
         if self._server or self._note.exists() or self._own.is_dir():  # the note is lost with the data
             await self._keep_and_stop()
         # A disk from before this host had a server learns of that only from the members.
-        former = self._host.node.watch(lambda peer: peer.shared.has_former_server)
+        former = self._host.node.watch(lambda peer: peer.state.holders.machines.has_former_server)
         while True:
             await former.wait()
             former.take()

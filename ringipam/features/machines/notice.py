@@ -53,9 +53,9 @@ class Notice(Part):
 
     def publish(self, subnets: Iterable[str]) -> None:
         """Tell the others that this host serves just these subnets."""
-        known = [subnet for subnet in self.shared.dhcp.get(self.me, ()) if subnet not in self.unknown]
+        known = [subnet for subnet in self.holders.machines.dhcp.get(self.me, ()) if subnet not in self.unknown]
         self.shared.change({self._document: _content(subnets)})
-        served = self.shared.dhcp[self.me]
+        served = self.holders.machines.dhcp[self.me]
         new = (subnet for subnet in served if not any(old.range.covers(subnet.range) for old in known))
         self._informed = set()
         self._salts = {}

@@ -91,7 +91,7 @@ class Machines(Part):
         handle(request, replace(verb, name=meant(self, machine_id(verb.name)).removeprefix("machine:")))
 
     def _known(self, name: str) -> Machine:
-        machine = self.shared.machines.get(name)
+        machine = self.holders.machines.by_name.get(name)
         if machine is None:
             raise NotFoundError(f"there is no machine {name}: `ringipam machine add {name} --mac MAC` adds it")
         return machine
@@ -101,7 +101,7 @@ class Machines(Part):
 
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""
-        former = self.shared.machines.get(verb.name)
+        former = self.holders.machines.by_name.get(verb.name)
         self._check_put(verb, former)
         is_choice = len(self._servers.hardware(verb.name)) > 1  # to undo it would choose the hardware that is off (S30)
         is_change = former is not None and former.mac != verb.mac
@@ -159,7 +159,7 @@ class Machines(Part):
         if self._is_overtaken(verb):
             self.effects.reply(request, _overtaken(verb))
         elif _macs(leases) <= {verb.mac} and self.register.only_here.isdisjoint(lease.at for lease in leases):
-            if not is_stored and self.shared.mac_of(machine_id(verb.name)) == verb.mac:
+            if not is_stored and self.holders.machines.mac_of(machine_id(verb.name)) == verb.mac:
                 # Without a version of its own, an earlier change that this host has not heard of would replace it.
                 self._store(verb.name, self._known(verb.name))
             self.effects.reply(request, None)
@@ -193,17 +193,17 @@ class Machines(Part):
 
         That takes no address from the new hardware, which may be running: another request may have succeeded (S30).
         """
-        now = self.shared.machines.get(name)
+        now = self.holders.machines.by_name.get(name)
         holders = _macs(self.register.of(machine_id(name)))
-        if now is not None and wanted.mac in self.shared.macs_of(name) and holders == {before.mac}:
+        if now is not None and wanted.mac in self.holders.machines.macs_of(name) and holders == {before.mac}:
             later = replace(now, mac=before.mac, old_macs=())
             drops_later = now == wanted or len(later.document()) > DOCUMENT_LENGTH_MAX
             self._store(name, before if drops_later else later)
 
     def _is_overtaken(self, verb: PutMachine) -> bool:
         """Whether another change has replaced this one, or other hardware keeps a lease."""
-        macs = set(map(self.shared.mac_for, self._lasting.of(machine_id(verb.name))))
-        return verb.mac not in self.shared.macs_of(verb.name) or bool(macs - {verb.mac})
+        macs = set(map(self.holders.machines.mac_for, self._lasting.of(machine_id(verb.name))))
+        return verb.mac not in self.holders.machines.macs_of(verb.name) or bool(macs - {verb.mac})
 
     def _address(self, request: int, verb: AddressMachine) -> None:
         """Allocate the address of the first interface, or of another one. Repeated, it is the same."""
@@ -235,8 +235,8 @@ class Machines(Part):
             return verb.on or request in self._associations.open
 
         def done(error: RingIpamError | None) -> None:
-            known = self.shared.machines.get(verb.name)
-            if error is None and known is not None and len(self.shared.macs_of(verb.name)) == 1:
+            known = self.holders.machines.by_name.get(verb.name)
+            if error is None and known is not None and len(self.holders.machines.macs_of(verb.name)) == 1:
                 floating = set(known.floating)
                 if verb.on:
                     floating.add(verb.address)
@@ -265,7 +265,9 @@ class Machines(Part):
         """Release the addresses of a machine, and forget it."""
         self._lasting.name_clashes.check_one_meaning(machine_id(verb.name))
         leases = self._lasting.of_all(machine_id(verb.name))
-        if not leases and verb.name not in self.shared.machines:  # with leases, another host may have removed it
+        if (
+            not leases and verb.name not in self.holders.machines.by_name
+        ):  # with leases, another host may have removed it
             text = f"there is no machine {verb.name}: see `ringipam machine list`"
             raise NotFoundError(text, already_done=self.knows_documents())
         self._lasting.check_servers(leases)
@@ -298,7 +300,7 @@ class Machines(Part):
         self._mark(self._floating(verb.name), verb.name, "", unmarked, is_wanted)
 
     def _floating(self, name: str) -> list[Lease]:
-        machine = self.shared.machines.get(name)
+        machine = self.holders.machines.by_name.get(name)
         if not machine:
             return []
         return [lease for at in machine.floating if (lease := self.register.at(at)) is not None]
@@ -319,7 +321,7 @@ class Machines(Part):
 
     def _show(self, request: int, verb: ShowMachines) -> None:
         """All machines or one machine, as in `ringipam machine list --json`."""
-        machines = self.shared.machines
+        machines = self.holders.machines.by_name
         names = [holder_meant(self, machine_id(verb.name)).removeprefix("machine:")] if verb.name else sorted(machines)
         self.effects.reply(
             request,
@@ -327,7 +329,7 @@ class Machines(Part):
                 [self._shown(name, machines[name]) for name in names if name in machines],
                 {
                     name_of(peer): list(map(str, subnets))
-                    for peer, subnets in self.shared.dhcp.items()
+                    for peer, subnets in self.holders.machines.dhcp.items()
                     if subnets and not self.members.gone(peer)
                 },
             ),
@@ -337,7 +339,7 @@ class Machines(Part):
         leases = self.register.of_all(machine_id(name), held=True)
         by_mac: dict[str, list[str]] = {machine.mac: []}
         for lease in leases:
-            by_mac.setdefault(lease.mac or self.shared.mac_for(lease), []).append(str(lease.address))
+            by_mac.setdefault(lease.mac or self.holders.machines.mac_for(lease), []).append(str(lease.address))
         return MachineReport(
             machine=name,
             mac=machine.mac,
@@ -355,8 +357,10 @@ class Machines(Part):
         warnings = []
         for lease in self.register.of_machines():
             name = lease.id.removeprefix("machine:")
-            named = self.shared.mac_of(lease.id)
-            if named not in ("", lease.mac) and lease.mac in self._servers.hardware(name) - self.shared.macs_of(name):
+            named = self.holders.machines.mac_of(lease.id)
+            if named not in ("", lease.mac) and lease.mac in self._servers.hardware(
+                name
+            ) - self.holders.machines.macs_of(name):
                 warnings.append(
                     f"the machine {name} is {named}, but {lease.mac} has its address {lease.address}. Switch one of"
                     " the two off. Then run `ringipam machine add` for the other"

@@ -84,7 +84,7 @@ class Search(Survey[Hits]):
             mac = check_mac(text)
         machines = {
             f"machine:{name}"
-            for name, machine in self.shared.machines.items()
+            for name, machine in self.holders.machines.by_name.items()
             if sought in machine.description.casefold() or mac in machine.mac
         }
         of_machines = (lease for lease in leases if machine_of(lease.id) in machines) if machines else ()

@@ -69,7 +69,7 @@ class Choices(Part):
         names = best_match(verb.namespace, ((table.match, table.pools) for table in self._stays.namespaces))
         if not names:
             return NamespacePools(()) if self.knows_documents() else None
-        first = first_pools(names, self.shared.plan)
+        first = first_pools(names, self.planned.plan)
         pod = f"{verb.namespace}/{verb.pod}"
         if len(first) < len(names) or len(set(first.values())) == len(names) or self._stays.rule(pod) is None:
             return NamespacePools(names)
@@ -79,7 +79,7 @@ class Choices(Part):
 
         def rank(name: str) -> tuple[int, bool]:
             """The families keep their order, as the number of its set is part of a kept address."""
-            return names.index(first[name]), not any(at in self.shared.plan.pool[name].subnet.range for at in kept)
+            return names.index(first[name]), not any(at in self.planned.plan.pool[name].subnet.range for at in kept)
 
         return NamespacePools(tuple(sorted(names, key=rank)))
 
@@ -150,7 +150,7 @@ class Choices(Part):
             address in self.ranges.issuable(source)
             and self.pools.is_open(address, source.subnet.range)
             and not self.holders.is_excluded(Range(address, address + 1), ())
-            and address not in self.shared.group_at
+            and address not in self.planned.group_at
             and not any(address in span for span in self.leases.unavailable(source))
         )
 

@@ -43,8 +43,8 @@ class MayKeep:
         self._has_table = False
 
     def __call__(self, peer: Peer) -> bool:
-        if self._plan is not peer.shared.plan:
-            self._plan = peer.shared.plan
+        if self._plan is not peer.planned.plan:
+            self._plan = peer.planned.plan
             self._has_table = any(name.startswith(f"{KEEP}/") for name in peer.shared.contents)
         return self._has_table or not peer.state.knows_documents()
 

@@ -10,5 +10,5 @@ from ringipam.features.pods.stays import Stays
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
-    stays = Stays(peer.shared)
+    stays = Stays(peer.shared, peer.planned)
     return [Keeper(peer, stays), Choices(peer, stays), IdleGateways(peer, stays)]

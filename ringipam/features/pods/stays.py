@@ -12,7 +12,9 @@ from typing import Annotated
 
 from msgspec import DecodeError, Meta, Struct, json, to_builtins
 
-from ringipam.core.members.shared import STAYS, SharedDocuments
+from ringipam.core.members.kinds import STAYS
+from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.plan.current import CurrentPlan
 from ringipam.errors import RequestError
 from ringipam.features.pods.tables import KEEP, NAMESPACES, Keep, Namespaces, best_match
 from ringipam.model.address import address_text, parse_address
@@ -73,8 +75,9 @@ def _document(stay: Stay | None) -> str:
 class Stays:
     """The documents and tables in effect."""
 
-    def __init__(self, shared: SharedDocuments) -> None:
+    def __init__(self, shared: SharedDocuments, planned: CurrentPlan) -> None:
         self._shared = shared
+        self._planned = planned
         self.all: dict[int, Stay] = {}
         """By address, with the forgotten ones."""
         self.keep: list[Keep] = []
@@ -93,7 +96,7 @@ class Stays:
             self.keep = list(read_table(self._shared.contents, KEEP, Keep).values())
             self.namespaces = list(read_table(self._shared.contents, NAMESPACES, Namespaces).values())
         if has_moved:
-            self._shared.withhold({at: stay.service.name for at, stay in self.all.items() if not stay.is_forgotten})
+            self._planned.withhold({at: stay.service.name for at, stay in self.all.items() if not stay.is_forgotten})
 
     def _read_stay(self, name: str) -> bool:
         """Returns whether the address is now kept for another service than before, or for none."""
@@ -135,7 +138,7 @@ class Stays:
 
     @property
     def is_full(self) -> bool:
-        return len(self._shared.pools.kept) >= KEPT_MAX
+        return len(self._planned.pools.kept) >= KEPT_MAX
 
 
 def document_name(address: int) -> str:

@@ -51,7 +51,7 @@ class RangeStates(Part):
 
     def _planned(self, whole: Cidr) -> Planned:
         sets = (f"set {name}" for name, span in self._names.spans.items() if span.intersect(whole.range))
-        return Planned(self._state(whole), (*self.shared.plan.entries_within(whole), *sets))
+        return Planned(self._state(whole), (*self.planned.plan.entries_within(whole), *sets))
 
     def _survey(self, request: int, verb: SurveyRange) -> None:
         def answer(survey: Survey) -> None:

@@ -38,15 +38,15 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
 
 def route_inputs(peer: Peer) -> object:
     """Return something that changes when the answer to `FindRoutes` may. The node calls this after most steps."""
-    state, shared = peer.state, peer.shared
-    leases_matter = state.settings.excluded or shared.pools.all or shared.group_at or shared.pools.retired
+    state, shared, planned = peer.state, peer.shared, peer.planned
+    leases_matter = state.settings.excluded or planned.pools.all or planned.group_at or planned.pools.retired
     has_unused_range = any(f"{ROUTED}{whole}" not in shared.contents for whole in state.ranges.later)
     return (
         state.possession.ring_changes,
         state.members.route_changes,
         state.ranges.all,
-        shared.plan,
-        shared.needs_changes,
+        planned.plan,
+        state.unleased.reports.needs_changes,
         shared.hash_of(FOLLOWED),
         shared.compared,
         state.unleased.own,
@@ -104,7 +104,7 @@ class NextHops(Part):
             self._unused.all(),
             self._of_groups(),
             self._groups_elsewhere(),
-            self.shared.group_at,
+            self.planned.group_at,
             self.register.moves,
             verb.near,
             verb.foreign,
@@ -193,7 +193,7 @@ class NextHops(Part):
 
     def _of_groups(self) -> list[Range]:
         """The virtual addresses in the hosts' network. Until a group has the lease, a container may have one."""
-        leases = (self.register.at(address) for address in self.shared.group_at)
+        leases = (self.register.at(address) for address in self.planned.group_at)
         addresses = sorted(lease.at for lease in leases if lease and lease.class_ == GROUP)
         return self._on_link(to_ranges(addresses))
 
@@ -202,7 +202,7 @@ class NextHops(Part):
 
         Empty with `--routes export`, as such a route would stay when the daemon dies.
         """
-        if not self.shared.group_at or self.settings.routes == "export":
+        if not self.planned.group_at or self.settings.routes == "export":
             return {}
         hosts = {}
         for member in self.members.all():
@@ -210,7 +210,7 @@ class NextHops(Part):
             if is_other and member.serving and _forwards(member):
                 for name in member.serving.holds:
                     hosts[name] = member.peer
-        leases = ((self.register.at(at), hosts.get(name)) for at, name in self.shared.group_at.items())
+        leases = ((self.register.at(at), hosts.get(name)) for at, name in self.planned.group_at.items())
         return {lease.at: host for lease, host in leases if host and lease and lease.class_ == GROUP}
 
     def _on_link(self, spans: Iterable[Range]) -> list[Range]:
@@ -244,7 +244,7 @@ class NextHops(Part):
         return FoundRoutes(
             ranges=self.ranges.all,
             peers=tuple(member.address for member in others),
-            follow_groups=bool(self.shared.group_at),
+            follow_groups=bool(self.planned.group_at),
             retired=tuple(whole for whole in self.ranges.all if whole.range in self.pools.retired),
             unrouted=tuple(prefix for span in unrouted for prefix in prefixes_of(span)),
             own_addresses=tuple(sorted(own_addresses)),
@@ -289,7 +289,7 @@ class NextHops(Part):
         Devices are no containers, even if a route leads to them.
         """
         devices = parts_within(whole, (*self._of_devices(), *self._kept_clear()))
-        groups = [(at, at + 1) for at in self.shared.group_at]
+        groups = [(at, at + 1) for at in self.planned.group_at]
         closed = [*difference(devices, groups), *(at[:2] for at in exceptions if not at.hop)]
         return difference(closed, [at[:2] for at in exceptions if at.hop])
 
@@ -313,7 +313,7 @@ class NextHops(Part):
         local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
         local += [network.range for network in self._shared_networks if whole.range.covers(network.range)]
         local += [*self._of_groups(), *self._on_link(self._of_devices()), *self.pools.retired]
-        local += difference(self._of_devices(), [(at, at + 1) for at in self.shared.group_at])
+        local += difference(self._of_devices(), [(at, at + 1) for at in self.planned.group_at])
         local += [unused.range for unused in self._unused.all()]
         foreign = to_ranges(sorted(address for address in self._foreign if address in whole.range))
         around = (*self.ranges.excluded.within(*whole.range), *parts_within(whole, local), *foreign)

@@ -111,7 +111,7 @@ class Spares(Part):
                 self._ids.add(holder)
 
     def _stored_ids(self) -> set[str]:
-        return {lease.id for lease in chain(self.leases, self.displaced) if spare_pool(lease.id)}
+        return {lease.id for lease in chain(self.leases, self.holders.displaced) if spare_pool(lease.id)}
 
     def conflicts(self) -> Iterator[ConflictReport]:
         """The addresses that another host on the network uses."""
@@ -261,7 +261,7 @@ class Spares(Part):
                 number += 1
                 holder = spare_id(name, number)
                 self._ids.add(holder)
-                if holder not in taken and not self.displaced.of(holder):
+                if holder not in taken and not self.holders.displaced.of(holder):
                     ready += 1
                     wanted.append((holder, name, pool.block))
         return wanted

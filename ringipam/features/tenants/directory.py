@@ -32,9 +32,9 @@ class Directory:
         """Read the documents of a peer, and return whether they may lack a revocation. Call it before `find`."""
         shared = peer.shared
         self._contents = shared.contents
-        if self._plan is not shared.plan:
-            self._plan = shared.plan
-            found = pools_of_tenants(read_table(shared.contents, TENANT, Tenant), shared.plan.pool, peer.ranges)
+        if self._plan is not peer.planned.plan:
+            self._plan = peer.planned.plan
+            found = pools_of_tenants(read_table(shared.contents, TENANT, Tenant), peer.planned.plan.pool, peer.ranges)
             self._tenants = {name: Confinement(name, pools) for name, pools in found.items()}
         return may_miss_revocations(peer)
 

@@ -175,12 +175,12 @@ class Tenants(Part):
             raise RequestError(f"tenant {tenant}: the pool {pool} {reason}", keys=[TENANT, tenant])
 
     def warnings(self) -> list[str]:
-        if self._warned_for is not self.shared.plan:
-            self._warned_for = self.shared.plan
+        if self._warned_for is not self.planned.plan:
+            self._warned_for = self.planned.plan
             tenants = read_table(self.shared.contents, TENANT, Tenant)
             self._warnings = [
                 f"the tenant {tenant} cannot use the pool {pool}, which {reason}: correct that with `ringipam apply`"
-                for tenant, pool, reason in withheld(tenants, self.shared.plan.pool, self.ranges.all)
+                for tenant, pool, reason in withheld(tenants, self.planned.plan.pool, self.ranges.all)
             ]
         return self._warnings
 

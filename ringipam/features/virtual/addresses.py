@@ -10,7 +10,7 @@ from functools import partial
 from ringipam.core import keys
 from ringipam.core.holders.kinds.virtual import UNKNOWN_MS, GroupUse
 from ringipam.core.lasting.hooks import LastingHooks
-from ringipam.core.members.shared import SEARCHED
+from ringipam.core.members.kinds import SEARCHED
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
 from ringipam.model.address import address_text
@@ -47,12 +47,12 @@ class VirtualAddresses(LastingHooks):
     def barred(self) -> dict[str, str]:
         """Group → why this host cannot have it yet. The others must know that, or they would hand it over."""
         if self.effects.now >= self._barred_from_ms and self.rules.verifies:
-            return dict.fromkeys(self.shared.plan.group, "it has heard no member with confirmed data")
+            return dict.fromkeys(self.planned.plan.group, "it has heard no member with confirmed data")
         if self.rules.is_introduced:
             return {}
         return {
             name: "it is new, and has reached no member that owns addresses"
-            for name, group in self.shared.plan.group.items()
+            for name, group in self.planned.plan.group.items()
             if group.mode == AVAILABLE and any(self.ranges.of(at) is not None for at, *_ in group.placed)
         }
 
@@ -64,7 +64,7 @@ class VirtualAddresses(LastingHooks):
 
     def _note_searched(self, configured: frozenset[int]) -> None:
         """Tell all hosts which addresses outside the ranges a group had, so that they take them over at once."""
-        for name, group in self.shared.plan.group.items():
+        for name, group in self.planned.plan.group.items():
             up = sorted(address_text(at) for at, *_ in group.placed if at in configured and self.ranges.of(at) is None)
             if up and not {group.mode, *up} <= {*self.unleased.searched(name)}:
                 self.shared.change({f"{SEARCHED}{name}": " ".join([group.mode, *up])})

@@ -61,7 +61,7 @@ class FirstStart(Part):
 
         Replica hosts answer only for a host that is known to be down.
         """
-        hosts = {name_of(peer) for peer in silent if not self.shared.successor_of(peer)}
+        hosts = {name_of(peer) for peer in silent if not self.former.successor_of(peer)}
         earlier = [lease for lease in self._leases.get(address, ()) if lease.host in hosts]
         self._leases[address] = list({lease.lease: lease for lease in (*leases, *earlier)}.values())
         self._heard[address] = asked - silent
@@ -74,7 +74,7 @@ class FirstStart(Part):
 
     def refusal(self, address: int) -> str:
         """Return which holder keeps an address of a group down, or ""."""
-        group = self.shared.group_at.get(address)
+        group = self.planned.group_at.get(address)
         if group is None or self.unleased.is_groups(address) or self.ranges.of(address) is not None:
             return ""
         error = why_not_plan(address, self._leases.get(address, ()), f"an address of group {group}", is_virtual=True)

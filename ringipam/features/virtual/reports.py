@@ -40,7 +40,7 @@ class GroupReports(Part):
         return {MoveGroup: self._move, Drain: self._drain, ShowGroups: self._show}
 
     def _move(self, request: int, verb: MoveGroup) -> None:
-        group = self.shared.plan.group.get(verb.group)
+        group = self.planned.plan.group.get(verb.group)
         if group is None:
             raise NotFoundError(f"there is no group {verb.group[:80]!r}: `ringipam groups` shows all groups")
         if host := host_meant(self.members, verb.host):
@@ -54,8 +54,8 @@ class GroupReports(Part):
         self.shared.change({f"{DRAINED}{self.settings.name}": "1" if verb.on else ""})
         alone = []
         if verb.on:
-            mine = filter(self._groups.has, self.shared.plan.group)
-            alone = [name for name in mine if not self._groups.best(name, self.shared.plan.group[name])]
+            mine = filter(self._groups.has, self.planned.plan.group)
+            alone = [name for name in mine if not self._groups.best(name, self.planned.plan.group[name])]
         self.effects.reply(request, DrainedReport(alone))
 
     def _show(self, request: int, _: ShowGroups) -> None:
@@ -65,7 +65,7 @@ class GroupReports(Part):
         self.effects.reply(
             request,
             GroupsReport(
-                [self._shown(name, group) for name, group in self.shared.plan.group.items()],
+                [self._shown(name, group) for name, group in self.planned.plan.group.items()],
                 [
                     VoterReport(self.members.title(voter), voter == self.me or self.members.reachable(voter))
                     for voter in voters.members
@@ -108,7 +108,7 @@ class GroupReports(Part):
         hosts = ", ".join(
             self.members.title(peer) for peer in self.members.others() if not self.members.reachable(peer)
         )
-        for name, group in self.shared.plan.group.items():
+        for name, group in self.planned.plan.group.items():
             able = self._groups.able(name, group)
             if reason := self._never_up(name, group):
                 warnings.append(f"no host may take the group {name}: {reason}")

@@ -30,7 +30,7 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
     modes = peer.planner.groups = Modes(state, voters)
 
     def is_next(name: str) -> bool:
-        group = state.shared.plan.group.get(name)
+        group = state.planned.plan.group.get(name)
         return group is not None and (groups.has(name) or groups.best(name, group) == state.me)
 
     first_start = FirstStart(state, peer.explaining, is_next)

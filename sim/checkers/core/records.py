@@ -40,7 +40,7 @@ def _wrongly_marked(host: Host, effect: Effect) -> str:
     match effect:
         case Persist(changes, passable=True):
             assert host.peer is not None
-            found = (change for change in changes if _concerns_groups(change, host.peer.shared.group_at))
+            found = (change for change in changes if _concerns_groups(change, host.peer.planned.group_at))
             return next((f"beats pass a record with {change}" for change in found), "")
         case Send(_, message, passes, meanwhile) if passes or meanwhile:
             early = meanwhile or message

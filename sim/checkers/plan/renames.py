@@ -41,4 +41,4 @@ def _changes_plan(changes: tuple[Change, ...]) -> bool:
 
 
 def _has_pool(host: Host) -> bool:
-    return host.peer is not None and bool(host.peer.shared.pools.of_devices.size)
+    return host.peer is not None and bool(host.peer.planned.pools.of_devices.size)

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from ringipam.core.holders.holders import Holders
+from ringipam.core.holders.machines import KnownMachines
 from ringipam.core.holders.table import AddressTable
 from ringipam.core.identity.rejoin import Rejoins
 from ringipam.core.lasting.confirmations import Confirmations
 from ringipam.core.lasting.dhcp_servers import Servers
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.lasting.rules import LastingRules
-from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.ownership.possession import Possession
+from ringipam.core.plan.current import CurrentPlan
 from ringipam.core.rounds.outcomes import Outcomes
 from ringipam.core.unleased.addresses import UnleasedAddresses
 from ringipam.features.machines.dhcp import Dhcp
@@ -29,13 +30,13 @@ _HARDWARE = (
         "S30",
         "unknown-hardware-is-replaced",
         "A machine gets the address of hardware that the host which has added it did not know.",
-        Edit(SharedDocuments.mac_for, "is_unknown or ", ""),
+        Edit(KnownMachines.mac_for, "is_unknown or ", ""),
     ),
     caught_by_tests(
         "S30",
         "lease-overtakes-its-machine",
         "Hosts hear that a lease has other hardware before they hear that of its machine.",
-        Edit(SharedDocuments.of_machine, "if name else", "if False else"),
+        Edit(KnownMachines.of_machine, "if name else", "if False else"),
     ),
     caught_by_tests(
         "S30",
@@ -161,7 +162,7 @@ TESTED = (
         "S30",
         "takeover-overtakes-its-leases",
         "A server doubts a confirmed lease, as it has heard only of the takeover that has found it.",
-        Edit(Outcomes._tell, "if peer in self.shared.dhcp:", "if False:"),
+        Edit(Outcomes._tell, "if peer in self.holders.machines.dhcp:", "if False:"),
     ),
     caught_by_tests(
         "S30",
@@ -204,19 +205,19 @@ TESTED = (
         "S30",
         "server-ends-with-its-peer",
         "After a rejoin, nobody asks a server that still offers its former entries.",
-        Edit(Rejoins._begin_anew, "self.shared.pass_server_on(successor)", "pass"),
+        Edit(Rejoins._begin_anew, "self.holders.machines.pass_server_on(successor)", "pass"),
     ),
     caught_by_tests(
         "S30",
         "server-goes-on-in-another-ring",
         "After a rejoin, a server offers addresses before all members know of it.",
-        Edit(Dhcp._wanted, " or self.shared.has_former_server", ""),
-        Edit(Dhcp._publish, "if self.shared.has_former_server:", "if False:"),
+        Edit(Dhcp._wanted, " or self.holders.machines.has_former_server", ""),
+        Edit(Dhcp._publish, "if self.holders.machines.has_former_server:", "if False:"),
     ),
     caught_by_tests(
         "S38",
         "former-pools-are-forgotten",
         "After a restart, the address of a machine whose pool has lost DHCP is free at once.",
-        Edit(SharedDocuments.store_had_dhcp, "if self.pools.had_dhcp:", "if False:"),
+        Edit(CurrentPlan.store_had_dhcp, "if self.pools.had_dhcp:", "if False:"),
     ),
 )

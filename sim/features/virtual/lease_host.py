@@ -146,7 +146,7 @@ class Host:
     def copy(self) -> Host:
         """Return a copy. It shares what no event changes, or what makes no difference here, such as rumours."""
         shared = self.state.shared
-        fixed = (*vars(self.state).values(), shared.plan, self.stored, self.sets, self.groups._beating)
+        fixed = (*vars(self.state).values(), self.stored, self.sets, self.groups._beating)
         return deepcopy(self, {id(part): part for part in fixed if part is not shared})
 
     def apply(self, event: Callable[..., None], *arguments: object) -> bytes:

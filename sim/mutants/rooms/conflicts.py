@@ -132,7 +132,7 @@ TESTED = (
         "S34",
         "resolved-for-a-later-holder",
         "An operator's word also counts for a holder who became known only afterwards.",
-        Edit(Resolutions._check, "if self.displaced.within(*piece) or self._objection(piece):", "if False:"),
+        Edit(Resolutions._check, "if self.holders.displaced.within(*piece) or self._objection(piece):", "if False:"),
     ),
     caught_by_tests(
         "S34",

@@ -263,13 +263,13 @@ TESTED = (
         "S27",
         "former-peer-never-runs-again",
         "A host answers with restored leases although its former peer has run since.",
-        Edit(Holders._has_ended, " and not self._shared.has_run_again(peer)", ""),
+        Edit(Holders._has_ended, " and not self._former.has_run_again(peer)", ""),
     ),
     caught_by_tests(
         "S37",
         "namesake-is-this-host",
         "A host takes the gateway of another one with the same name for its own.",
-        Edit(Holders.is_only_name, " and host not in self._shared.namesakes", ""),
+        Edit(Holders.is_only_name, " and host not in self._former.namesakes", ""),
     ),
     caught_by_tests(
         "S37",

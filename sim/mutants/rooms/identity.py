@@ -140,7 +140,7 @@ TESTED = (
         "S34",
         "rejoin-forgets-rivals",
         "A host that rejoins forgets the holders that have lost their leases.",
-        Edit(Rejoins._finish_rejoin, "list(self.displaced)", "[]"),
+        Edit(Rejoins._finish_rejoin, "list(self.holders.displaced)", "[]"),
     ),
     caught_by_tests(
         "S36",

@@ -172,7 +172,7 @@ def test_a_stored_note_about_a_host_of_release_0_3_is_harmless() -> None:
     solo.restart()
 
     assert solo.peer.shared.contents[f"older/{PEER}"] == "1"
-    assert list(solo.peer.shared.plan.pool) == ["pods"]
+    assert list(solo.peer.planned.plan.pool) == ["pods"]
     assert solo.answer(ShowStatus())["warnings"] == []
 
 

@@ -36,7 +36,7 @@ def bring_back(world: World, host: str) -> None:
 
 
 def pools(world: World) -> list[dict[str, Pool]]:
-    return [host.peer.shared.plan.pool for host in world.hosts.values()]
+    return [host.peer.planned.plan.pool for host in world.hosts.values()]
 
 
 @pytest.mark.parametrize("host", ["h1", "h3"])

@@ -130,7 +130,7 @@ def test_a_dry_run_changes_nothing() -> None:
 def shared(peer: str) -> SharedDocuments:
     effects, stored, settings = Effects(0), Stored(), replace(Solo().settings, peer=peer)
     members = Members(settings, stored, History(stored, "nonce", LeaseBook(()), effects), effects, list)
-    return SharedDocuments(settings, stored, members, effects)
+    return SharedDocuments(peer, stored, members, effects)
 
 
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(0, 2), st.sampled_from("abc")), max_size=8), st.randoms())

@@ -36,7 +36,7 @@ def test_renamed_pools_of_devices_are_never_open_to_containers(away: str) -> Non
     if away:
         world.run_for(60_000)
         world.network.mend_all()
-    known = [host.peer.shared.pools for host in world.hosts.values()]
+    known = [host.peer.planned.pools for host in world.hosts.values()]
 
     assert not world.run_until(lambda: any(pools.of_devices.size < 4 * POOLS for pools in known), 30_000)
     assert [pools.all for pools in known] == [devices("new").plan.pool] * 3

@@ -348,7 +348,7 @@ def test_a_host_leaves_only_once_the_others_have_its_plan(hosts: int) -> None:
     world.crash("h1")
 
     assert isinstance(leaving.answer, dict)
-    assert world.hosts["h2"].peer.state.shared.plan.pool == PRINTERS.pool
+    assert world.hosts["h2"].peer.state.planned.plan.pool == PRINTERS.pool
 
 
 def test_a_leaving_host_does_not_wait_for_the_changes_that_others_made_to_the_plan() -> None:

@@ -180,7 +180,7 @@ def test_an_address_that_is_still_on_its_owner_is_not_claimed_before_gossip_has_
 def told_by_h1(world: World, look: LookAround) -> dict[int, str]:
     answer(world, "h1", look)
     world.run_for(10_000)
-    return world.hosts["h2"].peer.state.shared.needs.get(world.hosts["h1"].settings.peer, {})
+    return world.hosts["h2"].peer.state.unleased.reports.needs.get(world.hosts["h1"].settings.peer, {})
 
 
 def test_an_address_that_only_a_route_kept_is_free_as_soon_as_that_is_gone() -> None:

@@ -76,7 +76,7 @@ def test_behind_a_bridge_strangers_are_searched_if_another_member_may_be_there()
     solo = Solo()
     solo.link(B)
     solo.receive(B, Members((), ()))
-    assert solo.peer.shared.needs == {}
+    assert solo.peer.state.unleased.reports.needs == {}
     unknown = Network(solo, "10.0.0.1", near=(), bridged=(NEAR,))
     assert allocate(unknown) == "10.0.0.2"
 

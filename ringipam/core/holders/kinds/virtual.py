@@ -55,10 +55,10 @@ def may_have_left_group(voter: Part, address: int, peer: str) -> bool:
         return False  # its lease decides
     if not voter.unleased.is_groups(address):
         return True
-    name = voter.shared.group_at[address]
+    name = voter.planned.group_at[address]
     member = voter.members.get(peer)
     has_it = member is not None and member.serving is not None and name in member.serving.holds
-    return voter.shared.plan.group[name].mode == AVAILABLE and not has_it
+    return voter.planned.plan.group[name].mode == AVAILABLE and not has_it
 
 
 class GroupUse(Part):
@@ -123,7 +123,7 @@ class GroupUse(Part):
     def is_changing(self, group: Group) -> bool:
         """Whether some member may still believe that the group is in mode `available`."""
         leases = filter(None, (self.register.at(address) for address, *_ in group.placed))
-        own = (lease for lease in leases if lease.id == group_id(self.shared.group_at.get(lease.at, "")))
+        own = (lease for lease in leases if lease.id == group_id(self.planned.group_at.get(lease.at, "")))
         return group.mode != AVAILABLE and any(lease.mode in (AVAILABLE, CHANGING) for lease in own)
 
     def must_stop(self, lease: Lease) -> list[str]:
@@ -137,8 +137,8 @@ class GroupUse(Part):
             lease.at: lease
             for lease in self.register.held_within()
             if lease.class_ == GROUP
-            and group_id(self.shared.group_at.get(lease.at, "")) != lease.id
-            and group_id(self.shared.left_out_at.get(lease.at, "")) != lease.id
+            and group_id(self.planned.group_at.get(lease.at, "")) != lease.id
+            and group_id(self.planned.left_out_at.get(lease.at, "")) != lease.id
             and self.possession.may_end_leases(lease.at)
         }
 
@@ -147,9 +147,11 @@ class GroupUse(Part):
 
         Only in mode `majority`, where the voters decide on which host the address is up.
         """
-        heir = self.shared.group_at.get(lease.at, "")
+        heir = self.planned.group_at.get(lease.at, "")
         can_pass_on = heir and self.possession.possesses(lease.at, lease.at + 1)
-        return heir if can_pass_on and self.shared.plan.group[heir].mode != AVAILABLE and lease.mode == MAJORITY else ""
+        return (
+            heir if can_pass_on and self.planned.plan.group[heir].mode != AVAILABLE and lease.mode == MAJORITY else ""
+        )
 
     def due_to_end(self, unused: Iterable[int]) -> list[int]:
         """Return the addresses whose leases may end by now. `unused` are all of `left_by_groups` that have no heir."""
@@ -160,7 +162,7 @@ class GroupUse(Part):
 
     def labels(self, lease: Lease) -> dict[str, str]:
         """The changes of labels that the lease of a group needs; an empty value deletes one."""
-        group = self.shared.plan.group.get(lease.id.partition(":")[2])
+        group = self.planned.plan.group.get(lease.id.partition(":")[2])
         if lease.class_ != GROUP or group is None:
             return {}
         wanted = {ENDING: "", MODE: group.mode or MAJORITY}
@@ -194,7 +196,7 @@ class GroupUse(Part):
         A newcomer may have learned everything from a host that has left, and nobody asks that host for its members. All
         members know the owners of addresses. So this host has to be an owner, or to have heard an owner.
         """
-        if self.is_introduced or not self.shared.plan.group or self.possession.awaits_confirmed_owner():
+        if self.is_introduced or not self.planned.plan.group or self.possession.awaits_confirmed_owner():
             return
         heard = {self.me, *self.history.heard, *self.members.heard_ms}
         if any(owner in heard and not self.members.gone(owner) for owner in self.possession.ring.owners()):

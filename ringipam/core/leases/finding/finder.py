@@ -62,7 +62,7 @@ class Finder(Part):
         meant = holder_meant(self, verb.id)
         if not isinstance(verb, ClaimAddress):
             self._lasting.name_clashes.check_one_meaning(meant)
-        if mac := self.shared.mac_of(meant):
+        if mac := self.holders.machines.mac_of(meant):
             self._servers.check_mac(machine_of(meant), mac)
         return verb if meant == verb.id else replace(verb, id=meant)
 

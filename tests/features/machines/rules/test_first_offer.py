@@ -381,7 +381,7 @@ def without_servers() -> tuple[Servers, int, str, str]:
 def begin_server(servers: Servers, host: str) -> None:
     """Run until the host has just told the others of its server."""
     servers.networks[host] = (SPAN,)
-    until(servers.world, lambda: any(servers.world.hosts[host].peer.state.shared.dhcp.values()), 20_000)
+    until(servers.world, lambda: any(servers.world.hosts[host].peer.state.holders.machines.dhcp.values()), 20_000)
 
 
 def test_s30_a_server_does_not_begin_with_a_lease_whose_last_change_it_has_missed() -> None:

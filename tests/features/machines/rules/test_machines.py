@@ -276,10 +276,10 @@ def test_s30_a_server_begins_only_when_every_member_knows_of_it(restarts: bool) 
     leased = answer(world, "h1", AddressMachine("m1", POOL, 8_000))
     networks, servers.networks["h1"] = servers.networks["h1"], ()
     world.run_for(20_000)
-    assert not h1.peer.shared.dhcp[h1.settings.peer]
+    assert not h1.peer.state.holders.machines.dhcp[h1.settings.peer]
 
     servers.networks["h1"] = networks
-    until(world, lambda: bool(h1.peer.shared.dhcp[h1.settings.peer]), 10_000)
+    until(world, lambda: bool(h1.peer.state.holders.machines.dhcp[h1.settings.peer]), 10_000)
     for name in "h1", "h2", "h3":
         world.cut("h4", name)
     if restarts:
@@ -305,7 +305,7 @@ def test_s30_a_host_that_is_cut_off_names_no_new_server() -> None:
     world.run_for(15_000)
 
     h2 = world.hosts["h2"]
-    assert not h2.peer.shared.dhcp[h2.settings.peer]
+    assert not h2.peer.state.holders.machines.dhcp[h2.settings.peer]
 
 
 @pytest.mark.parametrize("seed", [*range(4), 16, 18, 107, 193])

@@ -126,7 +126,7 @@ def test_a_host_without_a_filter_is_left_out_and_a_lost_pool_is_restored() -> No
         refusal(world, "h3", verb, OutOfRangeError, "no working nft at its start: install nftables")
 
     world.hosts["h3"].peer.shared.change({"pool/red": ""})
-    assert "red" not in world.hosts["h3"].peer.shared.plan.pool
+    assert "red" not in world.hosts["h3"].peer.planned.plan.pool
     world.run_for(3_000)
     assert plan(world) == before
 

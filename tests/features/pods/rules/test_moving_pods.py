@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.plan.current import CurrentPlan
 from sim.features.pods.daemon import COUNTED, run
 
 
@@ -17,6 +17,6 @@ def test_seeds_with_moves_a_partition_and_a_removal_pass_all_checkers() -> None:
 
 
 def test_a_host_that_withholds_no_kept_address_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(SharedDocuments, "withhold", lambda *_: None)
+    monkeypatch.setattr(CurrentPlan, "withhold", lambda *_: None)
 
     assert run(0).checker == "MovingPods"

@@ -12,7 +12,7 @@ from support.solo import ME, Solo, ip
 from support.verbs import cut_off, submit
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
-from ringipam.core.members.shared import SEARCHED
+from ringipam.core.members.kinds import SEARCHED
 from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.gossip import DocumentVersion, Members, Seen
 from ringipam.core.wire.members import Health, Member, Serving
@@ -58,8 +58,8 @@ def test_an_address_of_two_groups_belongs_to_the_first_one() -> None:
     solo = voter()
     solo.receive(B, Members((), (), (DocumentVersion("group/free", 1, B, GROUP.replace("majority", "available"), ()),)))
 
-    assert list(solo.peer.shared.plan.group) == ["free"]
-    assert "the group web is up on no host, as free has one of its addresses" in " ".join(solo.peer.shared.warnings())
+    assert list(solo.peer.planned.plan.group) == ["free"]
+    assert "the group web is up on no host, as free has one of its addresses" in " ".join(solo.peer.planned.warnings())
 
 
 def test_a_group_is_nowhere_if_another_operator_made_a_pool_that_is_unique_by_routes_there() -> None:

@@ -74,7 +74,7 @@ def test_s43_an_address_stays_up_while_containers_come_and_go(address: str, mode
 def test_s43_an_address_stays_up_while_a_pool_is_added() -> None:
     world, daemons = with_group()
     slow_down(world)
-    plan = world.hosts["h1"].peer.shared.plan
+    plan = world.hosts["h1"].peer.planned.plan
 
     applying = submit(world, "h1", Apply(Plan({"db": Pool("10.0.0.64/28")}, plan.group)))
 

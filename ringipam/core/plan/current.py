@@ -1,0 +1,135 @@
+"""Reads the address plan in effect from the shared documents, and passes it to the pools.
+
+Only a document that has changed is decoded again. The pools are set once for all documents that arrive together (S40).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import convert
+from msgspec.structs import replace
+
+from ringipam.core import keys
+from ringipam.core.durable import Stored
+from ringipam.core.effects import Effects
+from ringipam.core.members.kinds import BY_OPERATORS, MANY
+from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.plan.pools import Pools
+from ringipam.core.settings import Settings, name_of
+from ringipam.core.wire.gossip import DocumentVersion
+from ringipam.model.address import Cidr, Range, enclosing
+from ringipam.model.closed import RANGE, read_closed
+from ringipam.model.machine import DHCP, MACHINES
+from ringipam.model.plan import (
+    GROUP_PREFIX,
+    GROUPS_MAX,
+    POOL_PREFIX,
+    POOLS_MAX,
+    WHOLE,
+    Group,
+    Plan,
+    Pool,
+    overlaps,
+    read_documents,
+    table_prefixes,
+    without_contested,
+)
+from ringipam.model.preference import ADDED, read_added
+
+
+class CurrentPlan:
+    def __init__(self, settings: Settings, stored: Stored, shared: SharedDocuments, effects: Effects) -> None:
+        self._shared = shared
+        self._effects = effects
+        self._by_operators = *BY_OPERATORS, *table_prefixes()
+        self.pools = Pools(settings.tags, settings.routes, convert(keys.HAD_DHCP.read(stored.meta) or [], list[Range]))
+        self.plan = Plan()
+        """A new object after every change of a document, except for the kinds of which there are many."""
+        self.named: frozenset[tuple[Cidr, str]] = frozenset()
+        """Networks of virtual addresses, with each interface that a group names for them."""
+        self.group_at: dict[int, str] = {}
+        """Virtual address → its group."""
+        self._contested: dict[str, str] = {}
+        """Each group that is left out of the plan → the other group that has one of its addresses."""
+        self.left_out_at: dict[int, str] = {}
+        """Each address that only a left-out group has → that group. It keeps the lease until the plan is corrected."""
+        self._decoded_pools: dict[str, Pool] = {}
+        self._decoded_groups: dict[str, Group] = {}
+        shared.follow(POOL_PREFIX, self._decode)
+        shared.follow(GROUP_PREFIX, self._decode)
+        shared.on_rivals.append(self._note_rivals)
+        shared.on_news.append(self._note_news)
+        self._set()
+
+    def withhold(self, kept: Mapping[int, str]) -> None:
+        """Issue these addresses only to claims from now on. Each comes with the service for which it is kept."""
+        self.pools.kept = kept
+        self.pools.set(self.plan.pool, self.group_at)
+
+    def store_had_dhcp(self) -> None:
+        if self.pools.had_dhcp:
+            self._effects.put(keys.HAD_DHCP, list(self.pools.had_dhcp))
+
+    def warnings(self) -> list[str]:
+        """What an operator has to look at, for `status`."""
+        found = [self._conflict(name) for name in sorted(filter(self._is_contested, self._shared.with_rivals))]
+        found += [
+            f"the group {name} is up on no host, as {other} has one of its addresses: correct the plan with"
+            " `ringipam apply`"
+            for name, other in self._contested.items()
+        ]
+        return found + [
+            f"the pools {name} and {other} overlap: correct that with `ringipam apply`"
+            for name, other in overlaps(self.pools.all)
+        ]
+
+    def _decode(self, document: str) -> None:
+        decoded = read_documents({document: self._shared.contents.get(document, "")})
+        if document.startswith(POOL_PREFIX):
+            self._decoded_pools.pop(document.removeprefix(POOL_PREFIX), None)
+        else:
+            self._decoded_groups.pop(document.removeprefix(GROUP_PREFIX), None)
+        self._decoded_pools |= decoded.pool
+        self._decoded_groups |= decoded.group
+
+    def _note_news(self, news: list[DocumentVersion]) -> None:
+        if any(version.name.startswith((POOL_PREFIX, GROUP_PREFIX, RANGE, ADDED)) for version in news):
+            self._set()
+        elif not all(version.name.startswith((*MANY, DHCP)) for version in news):
+            self.plan = replace(self.plan)
+
+    def _set(self) -> None:
+        pools = dict(sorted(self._decoded_pools.items())[:POOLS_MAX])
+        plan = Plan(pools, dict(sorted(self._decoded_groups.items())[:GROUPS_MAX]))
+        groups, self._contested = without_contested(plan)
+        self.plan = replace(plan, group=groups)
+        placed = (place for group in self.plan.group.values() for place in group.placed)
+        self.named = frozenset((enclosing(at, length), device) for at, length, device in placed if device)
+        self.group_at = {address: name for name, group in groups.items() for address, *_ in group.placed}
+        left_out = ((at, name) for name in self._contested for at, *_ in plan.group[name].placed)
+        self.left_out_at = {at: name for at, name in left_out if at not in self.group_at}
+        served = self.pools.with_dhcp()
+        self.pools.closed = read_closed(self._shared.live(RANGE))
+        self.pools.added = read_added(self._shared.live(ADDED))
+        self.pools.set(self.plan.pool, self.group_at)
+        if served - self.pools.with_dhcp():
+            self.store_had_dhcp()
+
+    def _note_rivals(self, name: str) -> None:
+        if self._is_contested(name):
+            self._effects.log("warning", self._conflict(name))
+
+    def _is_contested(self, name: str) -> bool:
+        return name.startswith(self._by_operators) and len(self._shared.rivals(name)) > 1
+
+    def _conflict(self, name: str) -> str:
+        hosts = [name_of(version.writer) for version in self._shared.documents[name]]
+        entry = name.removeprefix(WHOLE).replace("/", " ")
+        advice = "compare with `ringipam export`, then `ringipam apply` the right plan"
+        if name.startswith(MACHINES):
+            advice = "see `ringipam machine list`, and repeat the right change"
+        return (
+            f"the {entry} was changed on {' and '.join(hosts)} at the same time, and the change of"
+            f" {hosts[0]} is in effect: {advice}"
+        )

@@ -1,0 +1,82 @@
+"""Keeps what the hosts report about addresses on their interfaces, in the shared documents `needs/` and `twice/`."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from hashlib import blake2b
+
+from ringipam.core.members.kinds import FURTHER, NEEDS, PLAN, TWICE
+from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.unleased.address_reports import LOST, OWN, read_needs, write_needs
+from ringipam.core.wire.gossip import DocumentVersion
+from ringipam.errors import RequestError
+
+HERE = OWN, LOST
+"""The uses of an address that is on a host now."""
+
+
+class Reports:
+    def __init__(self, me: str, shared: SharedDocuments) -> None:
+        self._me = me
+        self._shared = shared
+        self.needs: dict[str, dict[int, str]] = {}
+        """Each peer → the addresses that it needs itself, and what for."""
+        self.needs_changes = 0
+        self.lost: dict[str, frozenset[int]] = {}
+        """Each peer → its own addresses whose leases it has lost."""
+        self.twice: dict[str, dict[int, str]] = {}
+        """Peer → the addresses of machines that somebody else has on that peer's host."""
+        shared.follow(NEEDS, self._read_needs)
+        shared.follow(TWICE, self._read_twice)
+
+    def tell(self, kind: str, content: str, *, is_on_hold: bool) -> bool:
+        """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether there was something to tell.
+
+        A host on hold may have an old disk, and must not replace a newer document. So it tells further addresses in a
+        second document, once it has heard a member.
+        """
+        name, further = f"{kind}{self._me}", f"{kind}{self._me}{FURTHER}"
+        wanted = {name: content, further: ""}
+        if is_on_hold:
+            told = read_needs(self._shared.contents.get(name, ""))
+            new = {
+                at: use
+                for at, use in read_needs(content).items()
+                if at not in told or (use in HERE and use != told[at])
+            }
+            wanted = {further: write_needs([new])} if self._shared.compared else {}
+        changes = {
+            document: text for document, text in wanted.items() if self._shared.contents.get(document, "") != text
+        }
+        with suppress(RequestError):  # there are too many names
+            self._shared.change(changes)
+        return bool(changes)
+
+    def _addresses_in(self, name: str) -> dict[int, str]:
+        """The addresses in both documents of `tell`. `name` may be the name of either document."""
+        name = name.removesuffix(FURTHER)
+        told, further = (read_needs(self._shared.contents.get(document, "")) for document in (name, f"{name}{FURTHER}"))
+        return told | {at: use for at, use in further.items() if use == LOST or told.get(at) not in HERE}
+
+    def of(self, peer: str) -> tuple[DocumentVersion, ...]:
+        """The documents in which a peer reports the addresses that it needs itself."""
+        return tuple(
+            version for end in ("", FURTHER) for version in self._shared.documents.get(f"{NEEDS}{peer}{end}", ())
+        )
+
+    def hash_for_start(self, peer: str) -> bytes:
+        """A hash of the plan and of a peer's own addresses. b"" if there are too many names for hosts to agree."""
+        if self._shared.has_too_many(PLAN[0]) or self._shared.has_too_many(NEEDS):
+            return b""
+        needs = [self._shared.contents.get(f"{NEEDS}{peer}{end}", "") for end in ("", FURTHER)]
+        return blake2b(repr(needs).encode(), digest_size=8, key=self._shared.hash_of(PLAN)).digest()
+
+    def _read_needs(self, name: str) -> None:
+        peer = name.removeprefix(NEEDS).removesuffix(FURTHER)
+        needs = self._addresses_in(name)
+        self.lost[peer] = frozenset(at for at, use in needs.items() if use == LOST)
+        self.needs[peer] = needs | dict.fromkeys(self.lost[peer], OWN)
+        self.needs_changes += 1
+
+    def _read_twice(self, name: str) -> None:
+        self.twice[name.removeprefix(TWICE).removesuffix(FURTHER)] = self._addresses_in(name)
