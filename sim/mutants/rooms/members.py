@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.members.dialler import Dialler
+from ringipam.core.members.duplicates import Duplicates
 from ringipam.core.members.election import Election
 from ringipam.core.members.gossip import Gossip
 from ringipam.core.members.greetings import Greetings
@@ -330,43 +331,43 @@ TESTED = (
         "S13",
         "older-processes-not-asked",
         "A member does not ask the older process of a peer whether it is running.",
-        Edit(Links._admit, "self._challenge(other)", "pass"),
+        Edit(Duplicates.replaces, "self._challenge(other)", "pass"),
     ),
     caught_by_tests(
         "S13",
         "twins-confirmed",
         "A member confirms the data of a new process while an older one is linked.",
-        Edit(Links.recall, "self.has_twins(peer) or ", ""),
+        Edit(Links.recall, "self.duplicates.has_twins(peer) or ", ""),
     ),
     caught_by_tests(
         "S13",
         "greetings-of-twins-ignored",
         "A host does not notice the greeting of another one with its identity.",
-        Edit(Links._met_itself, 'if hello.nonce not in ("", self.history.commits.nonce) and', "if False and"),
+        Edit(Duplicates.met_own_id, 'if hello.nonce not in ("", self.history.commits.nonce) and', "if False and"),
     ),
     caught_by_tests(
         "S13",
         "clone-fences-the-original",
         "A host fences itself when it meets its clone, which issues nothing.",
-        Edit(Links._met_itself, " and not gives_way", ""),
+        Edit(Duplicates.met_own_id, " and not gives_way", ""),
     ),
     caught_by_tests(
         "S13",
         "clone-is-admitted",
         "A member answers a clone while the original runs.",
-        Edit(Links.greeted, "if self._may_be_clone(link, hello):", "if False:"),
+        Edit(Links.greeted, "if self.duplicates.may_be_clone(link, hello):", "if False:"),
     ),
     caught_by_tests(
         "S13",
         "clone-outwaits-its-original",
         "A clone goes on once its running original is cut off.",
-        Edit(Links.greeted, "self._unmask(link, hello)", "pass"),
+        Edit(Links.greeted, "self.duplicates.unmask(link, hello)", "pass"),
     ),
     caught_by_tests(
         "S13",
         "clone-keeps-its-link",
         "An original that is back counts as a duplicate of its clone, which issues nothing.",
-        Edit(Links._admit, "if existing.has_moved and", "if False and"),
+        Edit(Duplicates.replaces, "if existing.has_moved and", "if False and"),
     ),
     caught_by_tests(
         "S25",
