@@ -159,8 +159,7 @@ class Views(Part):
         members, now = self.members, self.effects.now
         away = (peer for peer in members.others() if not members.reachable(peer))
         silent = [peer for peer in away if members.unreachable_s(peer, now) >= SILENT_S]
-        gone = {member.peer for member in members.all() if member.standing.gone}
-        hidden = self._links.dialler.warnings_about(set(silent), gone)
+        hidden = self._links.dialler.warnings_about(set(silent))
         found = [text for key, text in self.effects.warnings.items() if key not in hidden]
         # A peer whose host is back has a warning of its own.
         names = names_text([name_of(peer) for peer in silent if not self.former.successor_of(peer)])
@@ -371,7 +370,7 @@ class Views(Part):
         return any(cidr.range.intersect(source.subnet.range) for source in self.ranges.default)
 
     def _health(self) -> HealthReport:
-        states = [member.health for member in self.members.all() if member.peer != self.me and not member.standing.gone]
+        states = [member.health for member in self.members.present() if member.peer != self.me]
         return HealthReport(*map(states.count, (Health.ALIVE, Health.SUSPECT, Health.DEAD)))
 
     def ring(self) -> RingReport:

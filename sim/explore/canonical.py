@@ -40,6 +40,8 @@ IRRELEVANT = frozenset(
         "_owners",
         "_owners_at",
         "_others",
+        "_present",
+        "_at",
         "_selected",
         "_neighbours",
         "_neighbours_of",

@@ -160,7 +160,7 @@ class Moves(Part):
         return None
 
     def _why_no_move(self, lease: Lease) -> NotReadyError | None:
-        members = {member.peer: member for member in self.members.all() if not member.standing.gone}
+        members = {member.peer: member for member in self.members.present()}
         if old := [name_of(peer) for peer, member in members.items() if is_oldest(member.release)]:
             return NotReadyError(f"{lease.id} cannot move while {old[0]} runs release {OLDEST_RELEASE}: upgrade it")
         owner = self.possession.ring.at(lease.at).owner

@@ -170,7 +170,7 @@ class Glances(Part):
 
     def _report(self) -> HostsReport:
         self._known[self.me] = self._glance(self._rounds.last), self.effects.now
-        members = sorted(member for member in self.members.all() if not member.standing.gone or member.peer == self.me)
+        members = sorted([self.members.me, *(member for member in self.members.present() if member.peer != self.me)])
         index = {member.peer: at for at, member in enumerate(members)}
         current = {peer: glance for peer, (glance, _) in self._known.items() if glance.number == self._rounds.last}
         heard = {*current, *(peer for glance in current.values() for peer in glance.hears)}

@@ -89,7 +89,7 @@ class NextHops(Part):
         if verb.next_hops is not None:
             self._publish(verb.next_hops)
             self.unleased.talked_to = verb.foreign
-        members = {member.peer: member for member in self.members.all()}
+        members = {member.peer: member for member in self.members.present()}
         at = (
             self.possession.cluster,
             self.members.departures,
@@ -113,6 +113,7 @@ class NextHops(Part):
         changed: set[Cidr] = set()
         if at != self._frame_for:
             self._foreign = verb.foreign | own_addresses
+            members = {member.peer: member for member in self.members.all()}  # a departed peer may still own ranges
             frame = self._new_frame(members, own_addresses)
             self._frame_for = at
             if frame != self._frame:
@@ -205,7 +206,7 @@ class NextHops(Part):
         if not self.planned.group_at or self.settings.routes == "export":
             return {}
         hosts = {}
-        for member in self.members.all():
+        for member in self.members.present():
             is_other = member.peer != self.me and self.members.reachable(member.peer)
             if is_other and member.serving and _forwards(member):
                 for name in member.serving.holds:

@@ -210,8 +210,7 @@ class TunnelSwitch(Part):
         if (state, switch) != ("trying", attempt.switch):
             self._answer(NotReadyError("somebody else has switched the tunnels meanwhile: see `ringipam tunnels`"))
             return
-        members = (member for member in self.members.all() if not member.standing.gone)
-        said = {name_of(member.peer): tunnel_of(member) for member in members}
+        said = {name_of(member.peer): tunnel_of(member) for member in self.members.present()}
         ends = {host: tunnel for host, tunnel in sorted(said.items()) if tunnel and tunnel.switch == switch}
         problems = [f"{host} has no tunnel ({end.problem})" for host, end in ends.items() if end.problem]
         attempt.aside = [host for host, end in ends.items() if not end.port]

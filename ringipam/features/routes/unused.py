@@ -40,7 +40,7 @@ class UnusedRanges(Part):
     def all(self) -> list[Cidr]:
         """The ranges that get no routes yet."""
         unused = self._unannounced(self.ranges.later)
-        releases = (member.release for member in self.members.all() if not member.standing.gone)
+        releases = (member.release for member in self.members.present())
         if unused and any(map(is_oldest, releases)):
             return []  # such a host routes every range, and does not say which ones it uses
         return unused

@@ -1,0 +1,67 @@
+"""Members that have left slow nothing down, and count towards no limit."""
+
+from __future__ import annotations
+
+import pytest
+from support.solo import Solo
+
+from ringipam.core.events import Send
+from ringipam.core.members import members
+from ringipam.core.members.routing import LINKED_WANTED
+from ringipam.core.wire.gossip import Members, Rumour
+from ringipam.core.wire.members import Health, Member, Standing
+
+B = "b.00000000bbbb"
+C = "c.00000000cccc"
+LEFT = Standing.LEFT
+
+
+def after_departures(count: int) -> Solo:
+    solo = Solo()
+    solo.link(B)
+    departed = tuple(Member(f"d{n}.{n:012x}", f"d{n}:1", 1, Health.DEAD, (), standing=LEFT) for n in range(count))
+    solo.receive(B, Members(departed, ()))
+    return solo
+
+
+def test_a_suspect_is_declared_dead_as_soon_as_before() -> None:
+    solo = after_departures(1_000)
+    solo.receive(B, Rumour(1, (), (Member(C, "c:1", 1, Health.SUSPECT, ()),)))
+
+    solo.wait(3_100)
+
+    assert not solo.peer.state.members.reachable(C)
+
+
+def test_figures_are_published_as_soon_as_before() -> None:
+    solo = after_departures(1_000)
+    solo.wait(2_000)
+    before = solo.peer.state.members.me.free
+    solo.allocate("web")
+
+    solo.wait(3_000)
+
+    assert solo.peer.state.members.me.free != before
+
+
+def test_a_message_takes_as_few_relays_as_before() -> None:
+    solo = after_departures(1_000)
+    for number in range(30):
+        solo.link(f"n{number}.{number:012x}")
+    effects = solo.peer.state.effects
+
+    effects.send(C, Members((), ()))
+
+    sent = [effect for effect in effects.drain(solo.peer.state.history.commits.commit) if isinstance(effect, Send)]
+    assert len(sent) == LINKED_WANTED + 1
+
+
+def test_only_present_members_count_towards_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(members, "MEMBERS_MAX", 3)
+    solo = after_departures(10)
+
+    solo.receive(B, Members(tuple(Member(peer, "c:1", 1, Health.ALIVE, ()) for peer in (C, "e.00000000eeee")), ()))
+
+    assert solo.peer.state.members.others() == [B, C]
+    assert len(solo.peer.state.members) == 13
+    assert "this host knows 3 members already" in solo.warnings()
