@@ -29,7 +29,13 @@ class Opening(NamedTuple):
     cards: Sequence[str] = ()
     """With a tunnel, or while the host waits for one: the interfaces to other hosts. Their packets get no exception."""
     networks: Sequence[tuple[Cidr, Cidr]] = ()
-    """The sources and destinations inside each network. They also pass between the runtimes of this host."""
+    """The sources and destinations inside each network that has a bridge here. They also pass between runtimes."""
+    has_networks: bool = False
+    """Whether the plan has networks. Routed containers of this host then reach each other without `devices`, too."""
+
+    @property
+    def is_needed(self) -> bool:
+        return bool(self.devices or self.networks or self.has_networks)
 
     def of_family(self, family: int) -> Opening:
         def only(prefixes: Sequence[Cidr]) -> list[Cidr]:

@@ -38,6 +38,8 @@ ELEMENTS, ELEMENT = 3, 1
 KEY, DATA = 1, 2
 VALUE = 1
 TRIES = 5
+SO_RCVBUFFORCE, QUEUE_BYTES = 33, 32 << 20
+"""Room for the messages about another large table. If they were lost, two tables could rewrite each other for ever."""
 REGISTER_BYTES = 4
 """Each field of a key or a value is filled up to a multiple of this."""
 
@@ -63,6 +65,8 @@ class SetTable(Changes):
     def __init__(self, name: str) -> None:
         super().__init__(RULES, NETLINK_NETFILTER)
         self._name = name
+        with suppress(OSError):  # in a user namespace
+            self._socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, QUEUE_BYTES)
         # It stays open, as the kernel waits for all processors when a socket is closed after a transaction.
         self._writer = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
         self._writer.bind((0, 0))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 
 from sortedcontainers import SortedDict
@@ -205,6 +206,15 @@ def difference(ranges: Iterable[tuple[int, int]], holes: Iterable[tuple[int, int
     O(n log n) for n ranges and holes, and O(n) if they are sorted.
     """
     return [Range(start, end) for start, end in _without(merged(ranges), merged(holes))]
+
+
+def spliced(ranges: list[Range], span: Range, new: Iterable[Range]) -> list[Range]:
+    """Return a copy of sorted ranges that has just the `new` ones inside a span. It reads only those near the span."""
+    first = max(0, bisect_left(ranges, (span.start,)) - 1)
+    last = bisect_left(ranges, (span.end + 1,))
+    copy = ranges.copy()
+    copy[first:last] = merged([*difference(ranges[first:last], [span]), *new])
+    return copy
 
 
 def merged(ranges: Iterable[tuple[int, int]]) -> Iterator[Range]:

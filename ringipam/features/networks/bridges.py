@@ -25,7 +25,9 @@ PAUSE_S = 0.05
 class Bridges:
     def __init__(self, table: AddressTable, problems: Problems) -> None:
         self._table, self._problems = table, problems
-        self._subnets: set[Cidr] = set()
+        self._networks = Networks()
+        self._own: list[tuple[Cidr, int]] = []
+        """The IPv4 subnets of this host's interfaces."""
         self._bridges: dict[int, Cidr] = {}
         """Each interface that has the subnet of a network → that subnet."""
         self._waiting = trio.CancelScope()
@@ -35,16 +37,20 @@ class Bridges:
         return bool(self._bridges)
 
     def follow(self, wanted: Networks) -> None:
-        subnets = {subnet for of_network in wanted.subnets.values() for subnet in of_network if subnet.family == 4}
-        if subnets != self._subnets:
-            self._subnets = subnets
+        """It looks again only if an interface of this host may be concerned."""
+        before, self._networks = self._networks, wanted
+        is_same = self._on_bridges(wanted) == self._bridges
+        if bool(before) != bool(wanted) or not is_same:
             self._waiting.cancel()
+
+    def _on_bridges(self, wanted: Networks) -> dict[int, Cidr]:
+        return {device: subnet for subnet, device in self._own if subnet in wanted.around(subnet.start)}
 
     async def keep(self) -> None:
         """Look after each new address of this host, until cancelled. Without networks it only sleeps."""
         while True:
             with trio.CancelScope() as self._waiting:
-                if not self._subnets:
+                if not self._networks:
                     self._bridges = {}
                     await trio.sleep_forever()
                 with Changes(ADDRESSES) as changes:
@@ -56,7 +62,8 @@ class Bridges:
                         await trio.lowlevel.wait_readable(changes)
 
     def _look(self) -> None:
-        found = {device: subnet for subnet, device in networks(self._table.read()) if subnet in self._subnets}
+        self._own = [(subnet, device) for subnet, device in networks(self._table.read()) if subnet.family == 4]
+        found = self._on_bridges(self._networks)
         if found.keys() - self._bridges.keys():
             there = links(self._table.netlink)
             # On a bridge with a card, the host would answer for the whole LAN.

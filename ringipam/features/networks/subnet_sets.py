@@ -1,0 +1,70 @@
+"""The named sets in which the filter looks up the subnets of networks. It does no I/O.
+
+There is a set for each prefix length, and a rule masks the address before it looks: 10.32.16.7 & 255.255.240.0 is the
+element 10.32.16.0 of `subnets4_20`. The kernel hashes such sets. So neither a packet nor a new network costs more
+beside thousands of other networks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from ipaddress import IPv4Address, IPv6Address
+from typing import NamedTuple
+
+from ringipam.kernel.nftables import PROTOCOLS
+from ringipam.kernel.own_table import members
+from ringipam.kernel.set_table import Element
+from ringipam.model.address import Cidr, to_address
+from ringipam.model.networks import Networks
+
+Key = tuple[Cidr, ...]
+"""A subnet, or a source and a destination between which packets pass."""
+
+
+class SubnetSet(NamedTuple):
+    family: int
+    lengths: tuple[int, ...]
+    """The prefix lengths of its keys."""
+
+    @classmethod
+    def of(cls, key: Key) -> SubnetSet:
+        return cls(key[0].family, tuple(subnet.prefix_len for subnet in key))
+
+    @property
+    def name(self) -> str:
+        kind = "subnets" if len(self.lengths) == 1 else "pairs"
+        return "_".join((f"{kind}{self.family}", *map(str, self.lengths)))
+
+    def test(self, *fields: str) -> str:
+        """Return the test whether these fields of a packet, such as `daddr`, are in the set."""
+        masks = zip(fields, map(self._mask, self.lengths), strict=True)
+        masked = " . ".join(f"{PROTOCOLS[self.family]} {field} & {mask}" for field, mask in masks)
+        return f"{masked} @{self.name}"
+
+    def declaration(self, keys: Iterable[Key]) -> str:
+        kind = " . ".join(f"ipv{self.family}_addr" for _ in self.lengths)
+        elements = (" . ".join(str(to_address(subnet.start)) for subnet in key) for key in keys)
+        return f"set {self.name} {{ type {kind}; elements = {members(elements)}; }}"
+
+    def _mask(self, length: int) -> IPv4Address | IPv6Address:
+        if self.family == 4:
+            return IPv4Address((1 << 32) - (1 << 32 - length))
+        return IPv6Address((1 << 128) - (1 << 128 - length))
+
+
+def keys_of(networks: Networks) -> Iterator[Key]:
+    for source, target in networks.pairs():
+        yield source, target
+        if source == target:
+            yield (source,)
+
+
+def sets_of(networks: Networks) -> dict[SubnetSet, list[Key]]:
+    found: dict[SubnetSet, list[Key]] = {}
+    for key in keys_of(networks):
+        found.setdefault(SubnetSet.of(key), []).append(key)
+    return dict(sorted(found.items()))
+
+
+def element(key: Key) -> Element:
+    return Element(SubnetSet.of(key).name, tuple(to_address(subnet.start).packed for subnet in key))
