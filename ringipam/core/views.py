@@ -172,7 +172,7 @@ class Views(Part):
 
     def _devices(self) -> int:
         """How many addresses were claimed here for devices."""
-        pools = (pool.subnet.range for pool in self.pools.all.values() if not pool.managed)
+        pools = (pool.subnet.range for pool in self.pools.special.values() if not pool.managed)
         found = (lease for span in pools for lease in self.register.held_within(*span))
         return sum(is_device(lease) and lease.host == self.settings.name for lease in found)
 

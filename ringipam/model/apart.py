@@ -44,7 +44,8 @@ def subnets_of_tenants(contents: Mapping[str, str], pools: Mapping[str, Pool]) -
     A pool that is withheld from its tenant counts too, as its containers still run.
     """
     tenants = read_table(contents, TENANT, _Tenant) if is_apart(contents, OF_TENANTS) else {}
-    return _with_subnets(tenants, {name: pool.cidr for name, pool in pools.items()})
+    named = (name for tenant in tenants.values() for name in tenant.pools if name in pools)
+    return _with_subnets(tenants, {name: pools[name].cidr for name in named})
 
 
 def tenants_in_plan(plan: Mapping[str, Any]) -> Networks:

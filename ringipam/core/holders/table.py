@@ -176,7 +176,9 @@ class AddressTable:
     def look_ahead(self) -> None:
         """Search for strangers at the addresses that are issued next."""
         pools = self._planned.pools
-        for span in (*self._ranges.prefetched, *(pool.subnet.range for pool in pools.all.values() if pool.managed)):
+        names = dict.fromkeys(name for network in self._unleased.near for name in pools.within(network.range))
+        near = (pool.subnet.range for pool in map(pools.all.__getitem__, names) if pool.managed)
+        for span in (*self._ranges.prefetched, *near):
             self._unleased.look_ahead(self.space, pools.available(span), self._leases.block_over)
 
     # ── leases begin and end ─────────────────────────────────────────────────────────────────────

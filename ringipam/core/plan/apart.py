@@ -5,13 +5,14 @@ from __future__ import annotations
 from ringipam.core.members.told import told, told_version
 from ringipam.core.state import State
 from ringipam.model.apart import DOCUMENTS, OF_DOCKER, Apart, docker_names, is_apart, subnets_of_tenants
+from ringipam.model.plan import POOL_PREFIX
 
 DOCKER_NETWORKS = "docker-networks"
 """The kind of list in which each host tells `SUBNET=NAME`."""
 
 
 def apart_version(state: State) -> object:
-    return state.shared.hash_of(DOCUMENTS), told_version(state, DOCKER_NETWORKS)
+    return state.shared.changes(DOCUMENTS), told_version(state, DOCKER_NETWORKS)
 
 
 class CurrentApart:
@@ -22,8 +23,9 @@ class CurrentApart:
         self._version: object = None
 
     def __call__(self, state: State) -> Apart:
-        if self._version != (version := apart_version(state)):
-            contents = state.shared.contents
+        if self._version != (version := (state, apart_version(state))):
+            kinds = (state.shared.live(kind) for kind in DOCUMENTS if kind != POOL_PREFIX)
+            contents = {name: text for kind in kinds for name, text in kind.items()}
             closes_docker = is_apart(contents, OF_DOCKER)
             lists = told(state, DOCKER_NETWORKS) if closes_docker else {}
             docker = {peer: docker_names(words) for peer, words in lists.items()}

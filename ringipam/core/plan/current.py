@@ -25,17 +25,18 @@ from ringipam.model.plan import (
     GROUP_PREFIX,
     GROUPS_MAX,
     POOL_PREFIX,
-    POOLS_MAX,
     WHOLE,
     Group,
     Plan,
     Pool,
-    overlaps,
     read_documents,
     table_prefixes,
     without_contested,
 )
 from ringipam.model.preference import ADDED, read_added
+
+ONE_BY_ONE_MAX = 64
+"""If more pools change together, it is cheaper to set all of them."""
 
 
 class CurrentPlan:
@@ -81,7 +82,7 @@ class CurrentPlan:
         ]
         return found + [
             f"the pools {name} and {other} overlap: correct that with `ringipam apply`"
-            for name, other in overlaps(self.pools.all)
+            for name, other in self.pools.overlaps
         ]
 
     def _decode(self, document: str) -> None:
@@ -94,13 +95,18 @@ class CurrentPlan:
         self._decoded_groups |= decoded.group
 
     def _note_news(self, news: list[DocumentVersion]) -> None:
-        if any(version.name.startswith((POOL_PREFIX, GROUP_PREFIX, RANGE, ADDED)) for version in news):
+        names = [version.name.removeprefix(POOL_PREFIX) for version in news if version.name.startswith(POOL_PREFIX)]
+        has_others = any(version.name.startswith((GROUP_PREFIX, RANGE, ADDED)) for version in news)
+        is_small = 0 < len(names) <= ONE_BY_ONE_MAX and not has_others
+        if is_small and self.pools.change({name: self._decoded_pools.get(name) for name in names}):
+            self.plan = replace(self.plan, pool=self.pools.all)
+        elif names or has_others:
             self._set()
         elif not all(version.name.startswith((*MANY, DHCP)) for version in news):
             self.plan = replace(self.plan)
 
     def _set(self) -> None:
-        pools = dict(sorted(self._decoded_pools.items())[:POOLS_MAX])
+        pools = dict(sorted(self._decoded_pools.items()))
         plan = Plan(pools, dict(sorted(self._decoded_groups.items())[:GROUPS_MAX]))
         groups, self._contested = without_contested(plan)
         self.plan = replace(plan, group=groups)

@@ -54,7 +54,7 @@ class Defaults(Part):
         subnets = tuple(dict.fromkeys(source.subnet for source in self.ranges.default))
         if len(subnets) < 2:
             return subnets
-        taken = {pool.subnet for pool in self.pools.all.values() if not pool.managed}
+        taken = {pool.subnet for pool in self.pools.special.values() if not pool.managed}
         taken.update(lease.block for subnet in subnets if (lease := self.leases.block_over(subnet.start)) is not None)
         return tuple(subnet for subnet in subnets if subnet not in taken) or subnets
 

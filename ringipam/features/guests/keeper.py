@@ -57,7 +57,7 @@ class Observer:
                 unrouted=routing.unrouted,
                 hosts=addresses_of_hosts(peer, routing),
                 own_server=parse_address(host.dns.address) if host.dns else None,
-                name_servers=[parse_address(text) for pool in peer.planned.plan.pool.values() for text in pool.dns],
+                name_servers=[parse_address(text) for pool in peer.planned.pools.special.values() for text in pool.dns],
                 bridges=[name for name in self._bridges if name not in routing.uplinks],
                 cards=self._forwarding.cards,
                 is_alone=not peer.state.members.others(),

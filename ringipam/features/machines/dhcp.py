@@ -146,7 +146,7 @@ class Dhcp(LastingHooks):
             return {}
         wanted = (
             (name, pool)
-            for name, pool in sorted(self.pools.all.items())
+            for name, pool in sorted(self.pools.special.items())
             if "dhcp" in pool.announce and any(network.range.covers(pool.subnet.range) for network in self._networks)
         )
         return dict(islice(wanted, DHCP_POOLS_MAX))

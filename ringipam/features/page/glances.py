@@ -123,7 +123,7 @@ class Glances(Part):
         if self.effects.now >= self._spare_ms:
             self._spare_ms = self.effects.now + SPARES_MS
             self._spare = Counter()
-            if any(pool.standby for pool in self.pools.all.values()):
+            if any(pool.standby for pool in self.pools.special.values()):
                 for at, lease in self.leases.by_address():
                     if lease.id.startswith(SPARE):
                         self._spare[self.ranges.of(at)] += lease.span.size

@@ -47,7 +47,7 @@ def route_inputs(peer: Peer) -> object:
         state.ranges.all,
         planned.plan,
         state.unleased.reports.needs_changes,
-        shared.hash_of(FOLLOWED),
+        shared.changes(FOLLOWED),
         shared.compared,
         state.unleased.own,
         peer.disputes.strays,
@@ -178,12 +178,12 @@ class NextHops(Part):
 
     def _of_devices(self) -> list[Range]:
         """The pools of devices, in which only containers get routes."""
-        pools = self.pools.all.values()
+        pools = self.pools.special.values()
         return self._routed(pool.subnet.range for pool in pools if not (pool.managed or pool.announce))
 
     def _kept_clear(self) -> list[Range]:
         """The `exclude` of the pools that get routes. Other things than containers may have these addresses."""
-        pools = (pool for pool in self.pools.all.values() if pool.managed and not pool.announce)
+        pools = (pool for pool in self.pools.special.values() if pool.managed and not pool.announce)
         return self._routed(span for pool in pools for span in pool.excluded[: len(pool.exclude)])
 
     def _routed(self, spans: Iterable[Range]) -> list[Range]:
@@ -279,7 +279,7 @@ class NextHops(Part):
         """Return where this host's addresses in the tunnel may be: in open ranges, routed, and not for a pool."""
         if self.members.me.standing is not Standing.MEMBER:
             return ()
-        pools = {pool.subnet for pool in self.pools.all.values()}
+        pools = {pool.subnet for cidr in self.ranges.all for pool in self.pools.at(cidr.start)}
         ranges = (cidr for cidr in self.ranges.preferred if cidr not in self.pools.closed and cidr not in pools)
         pieces = ((cidr, difference([cidr.issuable], unrouted)) for cidr in ranges)
         return tuple((cidr, piece) for cidr, found in pieces for piece in sorted(found, key=lambda piece: -piece.size))
@@ -311,7 +311,7 @@ class NextHops(Part):
             if member.peer != self.me:  # packets for containers of this host never leave it
                 known += [(lease.at, lease.at + 1) for piece in within for lease in self.holders.leases_within(*piece)]
             strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
-        local = [pool.subnet.range for pool in self.pools.all.values() if pool.announce]
+        local = [pool.subnet.range for pool in self.pools.special.values() if pool.announce]
         local += [network.range for network in self._shared_networks if whole.range.covers(network.range)]
         local += [*self._of_groups(), *self._on_link(self._of_devices()), *self.pools.retired]
         local += difference(self._of_devices(), [(at, at + 1) for at in self.planned.group_at])

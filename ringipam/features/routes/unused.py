@@ -48,7 +48,7 @@ class UnusedRanges(Part):
     def note_leases(self) -> None:
         """Tell all hosts of the ranges that are in use here. Devices and containers on a LAN need no routes."""
         for whole in self._unannounced(self.pools.added):
-            lans = [pool.subnet.range for pool in self.pools.all.values() if pool.announce or not pool.managed]
+            lans = [pool.subnet.range for pool in self.pools.special.values() if pool.announce or not pool.managed]
             if any(self.holders.leases_within(*span) for span in difference([whole.range], lans)):
                 with suppress(RequestError):  # there are too many documents
                     self.shared.change({f"{ROUTED}{whole}": "1"})

@@ -176,7 +176,7 @@ class Spares(Part):
             for lease in self._all()
             if lease.lease not in self._ending and lease.state != UNMANAGED and lease.lease not in down
         ]
-        tests = {name: pool.tested for name, pool in self.pools.all.items() if pool.standby}
+        tests = {name: pool.tested for name, pool in self.pools.special.items() if pool.standby}
         claimed = sorted(filter(self._rules.is_claimed, verb.configured))
         waiting = [lease.span for lease in self._all() if lease.lease in down and lease.state in (STANDBY, ACTIVE)]
         self.effects.reply(request, SparesToKeep(places, tests, self._wanted(by_pool), claimed, waiting))
