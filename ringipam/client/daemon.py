@@ -22,6 +22,7 @@ from msgspec.json import encode as encode_json
 
 from ringipam.api.interface import USUAL_TIMEOUT, Interface
 from ringipam.api.request import Json, Operation, Report, Verb, in_path
+from ringipam.api.sizes import body_size_max
 from ringipam.client.address import daemon_address
 from ringipam.client.answers import AnswerParser, is_stale
 from ringipam.client.guests import GuestMethods
@@ -253,6 +254,8 @@ def encode(operation: Operation, arguments: Json, token: str | None) -> tuple[st
         path += f"?{urlencode(texts)}" if texts else ""
     else:
         body = encode_json(fields, enc_hook=str)
+    if len(body) > (limit := body_size_max(path)):
+        raise RequestError(f"this request takes {len(body):,} bytes, at most {limit:,} are allowed")
     return route, _http_request(method, path, body, token)
 
 

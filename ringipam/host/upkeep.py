@@ -8,14 +8,13 @@ from contextlib import asynccontextmanager, contextmanager
 from typing import TypeVar, cast
 
 import trio
-from msgspec import convert
 
-from ringipam.api.cluster import ShowPlan
+from ringipam.api.host import SpecialPlan
 from ringipam.api.request import Request
 from ringipam.errors import RingIpamError
 from ringipam.kernel.netlink import Changes
 from ringipam.log import get_logger
-from ringipam.model.plan import TABLES, Plan
+from ringipam.model.plan import Plan
 from ringipam.server.routes import Asker
 
 A = TypeVar("A")
@@ -77,17 +76,13 @@ async def answer_to(asker: Asker, verb: Request[A]) -> A:
 
 
 class PlanReader:
-    """Reads the address plan, which is the same object until it changes."""
+    """Reads the `SpecialPlan`, which is the same object until it changes."""
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
         self._plan = Plan()
-        self._answer: object = None
 
     async def read(self) -> Plan:
-        answer = await answer_to(self._asker, ShowPlan())
-        if answer is not self._answer:
-            own = {kind: entries for kind, entries in answer.plan.items() if kind not in TABLES}
-            self._plan = convert(own, Plan).bare()
-            self._answer = answer
+        if (plan := await answer_to(self._asker, SpecialPlan())) != self._plan:
+            self._plan = plan
         return self._plan

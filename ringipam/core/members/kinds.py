@@ -11,6 +11,8 @@ SEARCHED = "searched/"
 """The documents that name the mode of a group, and its addresses outside the ranges that were up."""
 PLAN = "pool/", "group/", SEARCHED
 """These documents travel together. With only some of them, the addresses of a renamed pool would be free (S40)."""
+WITH_PLAN = *PLAN, "network/", "unaware/"
+"""What is sent in one step if the plans of two hosts differ. A network's table comes no later than its pool."""
 NAMESAKES = "namesakes/"
 """The documents that list the names that two hosts share."""
 KEPT = "brought/"

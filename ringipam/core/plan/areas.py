@@ -7,7 +7,7 @@ it owns. Then no sum exceeds the area, however old its parts are.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from ringipam.core.ownership.ranges import Ranges
@@ -16,6 +16,7 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.wire.members import AreaUsage
 from ringipam.model.address import Cidr, Range
 from ringipam.model.closed import RETIRED, Closed
+from ringipam.model.plan import Pool
 
 
 class Area(NamedTuple):
@@ -35,25 +36,60 @@ class Area(NamedTuple):
         return f"the pool {self.pool}" if self.pool else str(self.cidr)
 
 
-def areas_of(ranges: Ranges, pools: Pools) -> list[Area]:
-    """All ranges and pools, in the order of their addresses. A range comes before its pools."""
+class Areas:
+    """The areas of the plan in effect. Each is worked out when it is first needed, and stays until it changes."""
 
-    def area(pool: str, cidr: Cidr, whole: list[Range], holes: list[Range]) -> Area:
-        state = next((state for closed, state in pools.closed.items() if cidr.start in closed.range), None)
-        is_closed = state == RETIRED or cidr in pools.closed
-        issuable = [] if is_closed else difference(whole, [*holes, *ranges.excluded.within(*cidr.range)])
-        return Area(pool, cidr, tuple(issuable), tuple(difference(whole, issuable)), state)
+    def __init__(self, ranges: Ranges, pools: Pools) -> None:
+        self._ranges = ranges
+        self._pools = pools
+        self._frame: object = None
+        """What all areas depend on."""
+        self._seen: Mapping[str, Pool] = {}
+        self._of_pools: dict[str, Area] = {}
+        self._of_ranges: list[Area] | None = None
 
-    def found() -> Iterator[Area]:
-        named = [pool.subnet.range for pool in pools.all.values()]
-        for cidr in ranges.all:
-            if rest := difference([cidr.range], named):
-                yield area("", cidr, rest, ranges.reserved[cidr])
-        for name, pool in pools.all.items():
+    def all(self) -> list[Area]:
+        return self.with_pools(self._pools.all)
+
+    def with_pools(self, names: Iterable[str]) -> list[Area]:
+        """All ranges and these pools, in the order of their addresses. A range comes before its pools."""
+        self._forget_changed()
+        if self._of_ranges is None:
+            self._of_ranges = list(self._rests())
+        found = [*self._of_ranges, *map(self._of_pool, names)]
+        return sorted(found, key=lambda area: (area.cidr.start, area.cidr.prefix_len, area.pool))
+
+    def _forget_changed(self) -> None:
+        pools = self._pools.all
+        if self._frame != (frame := (self._ranges.reserved, dict(self._pools.closed))):
+            self._frame = frame
+            self._of_pools = {}
+            self._of_ranges = None
+        if self._seen is not pools:
+            self._of_pools = {
+                name: area for name, area in self._of_pools.items() if pools.get(name) is self._seen[name]
+            }
+            self._of_ranges = None
+            self._seen = pools
+
+    def _rests(self) -> Iterator[Area]:
+        for cidr in self._ranges.all:
+            if rest := self._pools.gaps(cidr.range):
+                yield self._area("", cidr, rest, self._ranges.reserved[cidr])
+
+    def _of_pool(self, name: str) -> Area:
+        if name not in self._of_pools:
+            pool = self._pools.all[name]
             whole = [pool.subnet.range]
-            yield area(name, pool.subnet, whole, [*difference(whole, [pool.subnet.issuable]), *pool.never_issued])
+            holes = [*difference(whole, [pool.subnet.issuable]), *pool.never_issued]
+            self._of_pools[name] = self._area(name, pool.subnet, whole, holes)
+        return self._of_pools[name]
 
-    return sorted(found(), key=lambda area: (area.cidr.start, area.cidr.prefix_len, area.pool))
+    def _area(self, pool: str, cidr: Cidr, whole: list[Range], holes: list[Range]) -> Area:
+        state = next((state for closed, state in self._pools.closed.items() if cidr.start in closed.range), None)
+        is_closed = state == RETIRED or cidr in self._pools.closed
+        issuable = [] if is_closed else difference(whole, [*holes, *self._ranges.excluded.within(*cidr.range)])
+        return Area(pool, cidr, tuple(issuable), tuple(difference(whole, issuable)), state)
 
 
 def cut_down(room: int, *counts: int) -> list[int]:

@@ -68,6 +68,13 @@ class CurrentPlan:
         self.pools.kept = kept
         self.pools.set(self.plan.pool, self.group_at)
 
+    def as_stored(self) -> Plan:
+        """The plan with the groups that are left out, in the order of the names."""
+        return Plan(dict(sorted(self._decoded_pools.items())), self.groups_as_stored())
+
+    def groups_as_stored(self) -> dict[str, Group]:
+        return dict(sorted(self._decoded_groups.items())[:GROUPS_MAX])
+
     def store_had_dhcp(self) -> None:
         if self.pools.had_dhcp:
             self._effects.put(keys.HAD_DHCP, list(self.pools.had_dhcp))
@@ -106,8 +113,7 @@ class CurrentPlan:
             self.plan = replace(self.plan)
 
     def _set(self) -> None:
-        pools = dict(sorted(self._decoded_pools.items()))
-        plan = Plan(pools, dict(sorted(self._decoded_groups.items())[:GROUPS_MAX]))
+        plan = self.as_stored()
         groups, self._contested = without_contested(plan)
         self.plan = replace(plan, group=groups)
         placed = (place for group in self.plan.group.values() for place in group.placed)

@@ -102,7 +102,7 @@ class Glances(Part):
 
     def _glance(self, number: int) -> Glance:
         usage = self._peer.usage
-        shares = self._shares(usage.for_others(), self._spares())
+        shares = self._shares(usage.with_idle(), self._spares())
         hours = usage.own_share_lasts_h()
         minutes = 0 if hours is None else min(COUNT_MAX, max(1, round(hours * 60)))
         linked = self._peer.links.neighbours()
@@ -196,7 +196,7 @@ class Glances(Part):
 
     def _networks(self) -> list[NetworkUseReport]:
         networks = self._census.networks
-        reports = {name: NetworkUseReport(name, 0, 0) for name in networks.subnets}
+        reports = {name: NetworkUseReport(name, 0, 0) for name in sorted(networks.subnets)}
         for glance, _ in self._known.values():
             if glance.census:
                 for counted in glance.census.networks:

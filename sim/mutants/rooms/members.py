@@ -9,6 +9,7 @@ from ringipam.core.members.gossip import Gossip
 from ringipam.core.members.greetings import Greetings
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
+from ringipam.core.members.pages import Batches
 from ringipam.core.members.routing import Router
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.peer import Peer
@@ -314,6 +315,12 @@ TESTED = (
         "confirmed-without-newcomers",
         "A host that was off issues addresses before it knows the members that have joined since.",
         Edit(Gossip.recalled, " or recall.members > len(self.members)", ""),
+    ),
+    caught_by_tests(
+        "S40",
+        "pages-are-learned-one-by-one",
+        "A host uses the first page of a large plan, although the other pages have not arrived.",
+        Edit(Batches.complete, "if message.page is None:", "if True:"),
     ),
     caught_by_tests(
         "S40",

@@ -12,8 +12,9 @@ from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate
 from ringipam.core.gossip.antientropy import compare_members
 from ringipam.core.gossip.roster import Roster
+from ringipam.core.members import pages
 from ringipam.core.unleased.address_reports import OWN
-from ringipam.core.wire.gossip import Members
+from ringipam.core.wire.gossip import DocumentVersion, Members
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.plan import Plan, Pool
 
@@ -40,6 +41,47 @@ def test_renamed_pools_of_devices_are_never_open_to_containers(away: str) -> Non
 
     assert not world.run_until(lambda: any(pools.of_devices.size < 4 * POOLS for pools in known), 30_000)
     assert [pools.all for pools in known] == [devices("new").plan.pool] * 3
+
+
+@pytest.mark.parametrize("away", ["", "h1", "h3"], ids=["by rumour", "the operator's host is away", "another one is"])
+def test_a_plan_of_several_pages_is_used_only_as_a_whole(away: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pages, "PLAN_TOGETHER_MAX", 20)
+    world = world_of(3, address_range="10.0.0.0/23", checked=False)
+    answer(world, "h1", devices("old"))
+    world.run_for(5_000)
+    if away:
+        cut_off(world, away)
+    answer(world, "h1", devices("new"))
+    if away:
+        world.run_for(60_000)
+        world.network.mend_all()
+    known = [host.peer.planned.pools for host in world.hosts.values()]
+    wholes = devices("old").plan.pool, devices("new").plan.pool
+
+    assert not world.run_until(lambda: any(pools.all not in wholes for pools in known), 10_000)
+    assert [pools.all for pools in known] == [wholes[1]] * 3
+
+
+def test_pages_count_in_any_order_and_a_batch_with_a_lost_page_counts_for_nothing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(pages, "PLAN_TOGETHER_MAX", 20)
+    solo = Solo("10.0.0.0/23")
+    solo.allocate("a")
+    solo.link(OTHER)
+
+    def messages(name: str) -> list[Members]:
+        documents = (devices(name).plan.documents() | {"network/x": ""}).items()
+        versions = [DocumentVersion(document, 1, OTHER, content) for document, content in documents]
+        return [Members((), (), told, page=page) for told, page in pages.pages_of(versions)]
+
+    last, *others = messages("new")
+    for message in (*messages("lost")[1:], *reversed(others), *others):
+        solo.receive(OTHER, message)
+    assert not solo.peer.planned.pools.all
+
+    solo.receive(OTHER, last)
+    assert solo.peer.planned.pools.all == devices("new").plan.pool
 
 
 @pytest.mark.parametrize("has_own_change", [False, True])
