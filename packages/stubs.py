@@ -22,6 +22,7 @@ from msgspec import Meta, UnsetType, structs
 
 from ringipam import features
 from ringipam.api.events import EventsReport
+from ringipam.api.keep_only import KeepOnlyReport
 from ringipam.api.request import OPERATIONS, Operation, Report, dict_name
 from ringipam.client.daemon import written_out
 from ringipam.model.config import Config
@@ -40,7 +41,7 @@ from typing_extensions import TypedDict  # before Python 3.12, pydantic refuses 
 '''
 STUB = f"""# The methods of the library, and the arguments of `Config`. {GENERATED}
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from ipaddress import IPv4Interface, IPv6Interface
 from os import PathLike
 from typing import Any, Literal
@@ -232,6 +233,7 @@ def sources() -> dict[Path, str]:
         if issubclass(answer, Report) and any(f"results.{dict_name(answer)}:" in text for text in written):
             results.name_of(answer)
     results.name_of(EventsReport)  # only the clients have a method for it
+    results.name_of(KeepOnlyReport)  # the answer to no request
     classes = [
         "class AsyncMethods:\n" + "".join(f"    async {text}" for text in served),
         "class BlockingMethods:\n" + "".join(f"    {text}" for text in [*written, *served]),

@@ -501,6 +501,8 @@ class PeerDict(TypedDict):
     free: int
     ranges: list[ShareDict]
     last_seen_s: float | None
+    unheard_s: int
+    """For how long no member has heard it, as far as this host can tell."""
     linked: bool
     protocol: int | None
     """Version of the protocol on the link; null if none."""
@@ -819,3 +821,17 @@ class EventsDict(TypedDict):
     """When the daemon started. Numbers begin anew then."""
     run: str
     """Differs after each start, also within one second."""
+
+
+class KeepOnlyDict(TypedDict):
+    """What became of the members that are not listed. Each is named as `NAME.UID`."""
+
+    removed: list[str]
+    would_remove: list[str]
+    """Without `off`: those that a call with `off` would remove."""
+    waiting: list[str]
+    """They are silent, but are not removed yet."""
+    running: list[str]
+    """They answer, so their machines are not off."""
+    reason: str
+    """Why `waiting` are not removed; empty if none wait."""

@@ -7,19 +7,21 @@ from __future__ import annotations
 
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from inspect import isawaitable
 from ipaddress import IPv4Interface, IPv6Interface
 from typing import TYPE_CHECKING, Any, Literal
 
 from ringipam.api.cluster import RemovePeers, ShowPlan
 from ringipam.api.guest import ShowGuest
+from ringipam.api.keep_only import Machines, id_of, judge
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress, Leased, Leases, Reconcile, Release
-from ringipam.api.request import Verb
+from ringipam.api.request import Verb, as_json
 from ringipam.api.typed import AsyncMethods
 from ringipam.api.views import ShowStatus, ShowUsage
 from ringipam.errors import ForbiddenError, NotFoundError, RequestError
 from ringipam.model.address import Address, Network, address_text, parse_address, parse_cidr
-from ringipam.model.arguments import as_number, as_text, as_text_mapping, as_texts, wrong_type
+from ringipam.model.arguments import as_flag, as_number, as_text, as_text_mapping, as_texts, wrong_type
 from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S, check_age
 from ringipam.model.lease import BLOCK, LASTING, check_ids
 from ringipam.model.public import Lease
@@ -308,3 +310,35 @@ class Interface(AsyncMethods, ABC):
             RemovePeers, peer=names, off=off, force=force, dry_run=dry_run, timeout=timeout
         )
         return removal
+
+    async def keep_only(
+        self,
+        list_machines: Callable[[], Iterable[str] | Awaitable[Iterable[str]]],
+        *,
+        off: bool = False,
+        timeout: float = USUAL_TIMEOUT,
+    ) -> results.KeepOnlyDict:
+        """Remove the members whose machines are gone. An autoscaler calls it regularly (docs/autoscaling.md).
+
+        It removes those that are not listed and were not heard for a minute. It removes nobody while another member is
+        silent, or half of the members or more: `reason` then says why. Raises RequestError if the list lacks this host.
+
+        :param list_machines: Returns the host names of all machines that exist, also of those that are stopped. In an
+            event loop, it may be a coroutine function.
+        :param off: Confirms that a machine that is not listed is off for good. Without it nothing is changed.
+        """
+        if not callable(list_machines):
+            raise wrong_type("list_machines", "a function that returns the names", list_machines)
+        is_off = as_flag("off", off)
+        own_name = (await self.status())["peer"]["name"]
+        older = {id_of(peer) for peer in (await self.peers())["peers"]}
+        listed = list_machines()
+        names = await listed if isawaitable(listed) else listed
+        machines = Machines(as_texts("the machines", names))
+        report = judge(own_name, machines, older, (await self.peers())["peers"])
+        if is_off and report.would_remove:
+            removal = await self.remove_peers(*report.would_remove, off=True, timeout=timeout)
+            report.removed = removal["removed"]
+            report.would_remove = []
+        kept: results.KeepOnlyDict = as_json(report)
+        return kept

@@ -110,6 +110,7 @@ class PeerReport(NameReport):
     free: int
     ranges: list[ShareReport]
     last_seen_s: float | None
+    unheard_s: Annotated[int, about("For how long no member has heard it, as far as this host can tell.")]
     linked: bool
     protocol: Annotated[int | None, about("Version of the protocol on the link; null if none.")]
     ignored: Annotated[int, about("Its messages that this release does not know.")]

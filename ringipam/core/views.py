@@ -40,6 +40,7 @@ from ringipam.core.lasting.name_clashes import MachineNameClashes
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.members.election import FOUNDED_ALONE, Election
 from ringipam.core.members.links import Links
+from ringipam.core.members.unheard import unheard_ms
 from ringipam.core.part import Part, Verbs
 from ringipam.core.plan.defaults import Defaults
 from ringipam.core.plan.planner import Planner
@@ -410,6 +411,7 @@ class Views(Part):
                     free=sum(share.free for share in counted),
                     ranges=ranges,
                     last_seen_s=silent_s,
+                    unheard_s=unheard_ms(self, member.peer) // 1000,
                     linked=is_linked,
                     protocol=self._links.protocol(member.peer) if is_linked else None,
                     ignored=self._links.ignored(member.peer) if is_linked else 0,

@@ -259,6 +259,7 @@ VIEWS: dict[type, dict[str, object]] = {
                 "owned": 4096,
                 "free": 4000,
                 "last_seen_s": 3,
+                "unheard_s": 0,
                 "linked": True,
                 "protocol": 1,
                 "ignored": 0,

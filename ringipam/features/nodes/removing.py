@@ -14,6 +14,7 @@ that they act are as harmless as two operators.
 from __future__ import annotations
 
 from ringipam.api.cluster import RemovePeers
+from ringipam.core.members.unheard import unheard_ms
 from ringipam.core.part import Part, Verbs
 from ringipam.core.rounds.pledges import TARGETS_MAX
 from ringipam.core.settings import name_of
@@ -26,9 +27,6 @@ from ringipam.model.names import names_text
 SILENT_MS = 120_000
 INTERVAL_MS = 60_000
 TIMEOUT_MS = 30_000
-TICK_MS = 1_000
-PAUSED_MS = 10_000
-"""After a tick that is this late, this host may have missed that a peer was heard."""
 WARNING = "deleted-node"
 """The keys of this part's warnings begin with it."""
 
@@ -37,31 +35,16 @@ class Removing(Part):
     def __init__(self, state: State, declarations: Declarations) -> None:
         super().__init__(state)
         self._declarations = declarations
-        self._informed_ms = self._ticked_ms = self.effects.now
-        """Since when this host would have learned that any member has heard a peer; and the last check of that."""
-        self._returns = self.members.returns
         self._next_ms = 0
         """When the Nodes may be judged again."""
 
     def verbs(self) -> Verbs:
         return {AreNodesWanted: self._answer_wanted, JudgeNodes: self._answer_verdict}
 
-    def enter(self) -> None:
-        self.timers.every(TICK_MS, self._tick)
-
-    def _tick(self) -> None:
-        """A member that was out of reach may have heard a peer meanwhile, so its return begins the wait anew."""
-        now = self.effects.now
-        if self.members.returns != self._returns or now > self._ticked_ms + PAUSED_MS:
-            self._informed_ms = now
-        self._returns, self._ticked_ms = self.members.returns, now
-
     def _silent(self) -> dict[str, Declaration]:
         """Return the silent peers that were Nodes of this host's cluster, if this host is the one that acts."""
-        self._tick()
-        members, latest_ms = self.members, self.effects.now - SILENT_MS
-        unheard = [peer for peer in members.others() if not members.reachable(peer)]
-        silent = [peer for peer in unheard if max(members.since_ms[peer], self._informed_ms) <= latest_ms]
+        members = self.members
+        silent = [peer for peer in members.others() if unheard_ms(self, peer) >= SILENT_MS]
         declared = self._declarations.all() if silent else {}
         if self.me not in declared:
             return {}
