@@ -18,7 +18,8 @@ SHOP = "10.32.16.0/24"
 ROUTES_AND_BRIDGES = (
     "ip route; ip rule; grep . /proc/sys/net/ipv4/conf/*/proxy_arp /proc/sys/net/ipv4/neigh/*/proxy_delay"
 )
-RULES = "nft --stateless list ruleset; iptables-save | grep '^-A'"
+RULES = "nft --stateless list ruleset | sed '/^table .*-sources/,/^}/d'; iptables-save | grep '^-A'"
+"""Without the table of the feature `sources`, which grows for a while after each start, as the host meets its peers."""
 WITHOUT_THE_FEATURE = """
 import ringipam.features as features
 features.FEATURES = tuple(name for name in features.FEATURES if name != "networks")
