@@ -16,6 +16,7 @@ from ringipam.core.waiting import Waiting
 from ringipam.errors import NotReadyError, RingIpamError
 
 WAIT_MS, LOOK_MS = 10_000, 100
+LEARNING = "this host is still learning the ring from its members: see `ringipam status`"
 Handler = Callable[[int, Any], None]
 
 
@@ -24,9 +25,22 @@ def check_has_ring(part: Part) -> None:
         raise NotReadyError("there is no ring yet: `ringipam prime` or the method `prime` forms it", needs_ring=True)
 
 
+def is_known(part: Part) -> bool:
+    """Whether the members know this host, so that they cannot forget what it writes (safety.md S48).
+
+    A newcomer has the id of its ring from a greeting. It learns an owner only from a member that has stored it.
+    """
+    return any(part.possession.ring.owners())
+
+
+def check_is_known(part: Part) -> None:
+    if not is_known(part):
+        raise NotReadyError(LEARNING)
+
+
 def check_has_learned(part: Part) -> None:
     if not part.possession.complete() or part.history.on_hold:
-        raise NotReadyError("this host is still learning the ring from its members: see `ringipam status`")
+        raise NotReadyError(LEARNING)
 
 
 class OnceLearned:

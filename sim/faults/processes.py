@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core import keys
 from sim.faults.fault import A, Fault, Kind, crash_for, ring_everywhere
 from sim.faults.losses import may_lose
 from sim.world.cluster import World
@@ -81,7 +82,7 @@ def _upgrade(world: World, fault: Fault) -> bool:
     if host.core is not None:
         host.core = None
         world.mark("a host was upgraded")
-    elif world.released is not None and DOWNGRADES:
+    elif world.released is not None and DOWNGRADES and not keys.PROMISED_FLOOR.is_in(host.disk.durable.meta):
         host.core = world.released
         world.mark("a host was downgraded")
     return struck

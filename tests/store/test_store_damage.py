@@ -143,7 +143,7 @@ def test_a_database_of_another_program_is_refused(tmp_path: Path, statement: str
 
 
 def test_a_newer_schema_is_refused(directory: Path) -> None:
-    spoil(directory, f"PRAGMA user_version = {schema.VERSION + 1}")
+    spoil(directory, f"PRAGMA user_version = {schema.newest() + 1}")
 
     assert "newer ringipam" in refusal(directory)
 

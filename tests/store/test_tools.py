@@ -448,6 +448,7 @@ def test_what_another_version_wrote_is_not_taken_for_damaged(
     directory: Path, monkeypatch: pytest.MonkeyPatch, known: int, says: str
 ) -> None:
     monkeypatch.setattr(schema, "VERSION", known)
+    monkeypatch.setattr(schema, "AFTER_PROMISE", known)
 
     for look in (inspect, mended):
         with pytest.raises(StoreError, match=says):

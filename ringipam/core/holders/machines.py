@@ -116,3 +116,5 @@ class KnownMachines:
 
     def _read_server(self, document: str) -> None:
         self.dhcp[document.removeprefix(DHCP)] = read_subnets(self._shared.contents.get(document, ""))
+        if document not in self._shared.documents:  # it is forgotten
+            del self.dhcp[document.removeprefix(DHCP)]

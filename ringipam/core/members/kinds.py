@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ringipam.model.machine import MACHINES
-from ringipam.model.plan import TOKEN
+from ringipam.model.machine import DHCP, MACHINES
+from ringipam.model.plan import ABOUT, TOKEN, WHOLE
 
 BY_OPERATORS = "pool/", "group/", MACHINES
 """The prefixes of the documents that operators change. Hosts write all other documents."""
@@ -36,3 +36,22 @@ TOLD = "told/"
 """The documents with the lists that hosts tell each other (core/members/told.py)."""
 MANY = MACHINES, NEEDS, KEPT, FORMER, TWICE, STAYS, TOKEN, TOLD
 """The kinds of documents of which there can be `MACHINES_MAX`."""
+FORGOTTEN = (
+    *("pool/", "group/", ABOUT, WHOLE, "network/", "unaware/", "tenant/", "keep/", "namespaces/"),
+    *(TOKEN, "names/", STAYS, "pinned/", "grows/"),
+)
+"""The kinds whose deletions are forgotten (floor.py). All members need the same list, whatever their features.
+
+Nothing may depend on a deleted document of these kinds, and only a peer that the members know may write them.
+"""
+OF_PEERS = NEEDS, TWICE, DHCP, TOLD, ADDING
+"""The kinds that are named after a peer, and are forgotten after its departure (departed.py)."""
+OUTLAST_PEERS = NEEDS, DHCP
+DEPARTED_MS = 7 * 86_400_000
+"""For this long after a departure, the documents of `OUTLAST_PEERS` stay."""
+
+
+def peer_of(name: str) -> str:
+    """The peer after which a document of the kinds in `OF_PEERS` is named."""
+    words = name.split("/")
+    return words[2] if name.startswith(TOLD) and len(words) > 2 else words[1]

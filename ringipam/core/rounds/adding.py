@@ -22,4 +22,6 @@ class RangesBeingAdded:
         return not all(map(self._members.gone, found))
 
     def _read(self, name: str) -> None:
-        self._by_coordinator[name.removeprefix(ADDING)] = read_subnets(self._shared.contents.get(name, ""))
+        self._by_coordinator.pop(name.removeprefix(ADDING), None)
+        if name in self._shared.contents:
+            self._by_coordinator[name.removeprefix(ADDING)] = read_subnets(self._shared.contents[name])

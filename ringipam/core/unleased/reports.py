@@ -77,6 +77,11 @@ class Reports:
         self.lost[peer] = frozenset(at for at, use in needs.items() if use == LOST)
         self.needs[peer] = needs | dict.fromkeys(self.lost[peer], OWN)
         self.needs_changes += 1
+        if not self.of(peer):  # the documents are forgotten
+            del self.lost[peer], self.needs[peer]
 
     def _read_twice(self, name: str) -> None:
-        self.twice[name.removeprefix(TWICE).removesuffix(FURTHER)] = self._addresses_in(name)
+        peer = name.removeprefix(TWICE).removesuffix(FURTHER)
+        self.twice[peer] = self._addresses_in(name)
+        if not self.twice[peer]:
+            del self.twice[peer]

@@ -10,7 +10,7 @@ from msgspec import json
 
 from ringipam.api.request import Verb
 from ringipam.core.durable import Stored
-from ringipam.core.learning import check_has_ring
+from ringipam.core.learning import check_has_ring, check_is_known
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
@@ -89,6 +89,7 @@ class Tokens(Part):
         wanted, name = verb.wanted, TOKEN + verb.id
         self._check_may_change()
         check_has_ring(self)
+        check_is_known(self)
         if wanted.tenant is not None and f"{TENANT}/{wanted.tenant}" not in self.shared.contents:
             known = read_table(self.shared.contents, TENANT, Tenant)
             advice = probably_meant(wanted.tenant, known) if known else "add it to the plan with `ringipam apply`"

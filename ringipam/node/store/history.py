@@ -27,7 +27,7 @@ def history(directory: Path, address: int) -> HistoryReport:
         raise StoreError(f"there is no database {database}: name its directory with --data-dir")
     try:
         with opened(database) as db:
-            if not schema.is_ours(db) or schema.version(db) != schema.VERSION:
+            if not schema.is_ours(db) or not schema.is_current(db):
                 raise StoreError(f"{database} is not a database of this version of ringipam")
             return HistoryReport(address_text(address), [_report(line) for line in _lines(db, address)])
     except (sqlite3.Error, ValueError, TypeError, OSError) as error:

@@ -91,10 +91,10 @@ def _inspected(database: Path) -> Inspection:
             return Inspection(unusable=f"the database cannot be read: {error}")
         if version < 1:
             return Inspection(unusable="the file is not a ringipam database")
-        if version != schema.VERSION:
+        if not schema.VERSION <= version <= schema.newest():
             advice = "use that one" if version > schema.VERSION else "start the daemon once, which brings it up to date"
             age = "a newer" if version > schema.VERSION else "an older"
-            raise StoreError(f"{age} ringipam wrote the database (schema {version}, not {schema.VERSION}): {advice}")
+            raise StoreError(f"{age} ringipam wrote the database (schema {version}, not {schema.newest()}): {advice}")
         return _read(db)
 
 

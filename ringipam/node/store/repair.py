@@ -177,6 +177,8 @@ def _write_anew(db: sqlite3.Connection) -> None:
     """Replace the database by a new one with the same rows, in one transaction."""
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as new:
         schema.migrate(new)
+        if schema.version(db) == schema.AFTER_PROMISE:
+            schema.note_promise(new)
         for table in (*TABLES, "history"):
             for row in db.execute(f"SELECT * FROM {table}"):
                 new.execute(f"INSERT INTO {table} VALUES ({', '.join('?' * len(row))})", row)

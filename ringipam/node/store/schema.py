@@ -135,6 +135,29 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
 """`MIGRATIONS[n]` upgrades version n to version n + 1. Only append to this list."""
 
 VERSION = len(MIGRATIONS)
+"""The version to which a start migrates."""
+AFTER_PROMISE = 3
+"""The version from a host's first promise on (core/members/floor.py). It has the tables of version 2.
+
+Release 0.6 must refuse such a database: it would break the promise, and read only a part of a large plan. A further
+migration needs an empty one before it, for this version.
+"""
+
+
+def newest() -> int:
+    """Return the newest version that this release can use."""
+    return max(VERSION, AFTER_PROMISE)
+
+
+def is_current(db: sqlite3.Connection) -> bool:
+    """Whether the database can be used without a migration."""
+    return VERSION <= version(db) <= newest()
+
+
+def note_promise(db: sqlite3.Connection) -> None:
+    """Raise the version for a promise, within the open transaction."""
+    if version(db) < AFTER_PROMISE:
+        pragma(db, f"user_version = {AFTER_PROMISE}")
 
 
 def check(db: sqlite3.Connection, *, new: bool) -> None:
@@ -145,9 +168,9 @@ def check(db: sqlite3.Connection, *, new: bool) -> None:
     refuse_kept(db)
     if not is_ours(db) or found < 1:
         raise StoreError("it is not a ringipam database")
-    if found > VERSION:
+    if found > newest():
         raise StoreError(
-            f"a newer ringipam wrote it (schema {found}; this one supports up to {VERSION}): install the newer one"
+            f"a newer ringipam wrote it (schema {found}; this one supports up to {newest()}): install the newer one"
         )
 
 
@@ -180,7 +203,7 @@ def is_ours(db: sqlite3.Connection) -> bool:
 
 def migrate(db: sqlite3.Connection) -> None:
     """Upgrade a checked or empty database to `VERSION`, in one transaction."""
-    if version(db) != VERSION:
+    if version(db) < VERSION:
         db.execute("BEGIN IMMEDIATE")
         upgrade(db, version(db), VERSION)
         db.execute("COMMIT")

@@ -177,7 +177,7 @@ class Store:
                 raise StoreError(f"cannot use {self._directory.database}: {error.message}") from None
             if what := schema.changed_definitions(db):
                 raise self._damaged(what)
-            if schema.version(db) == schema.VERSION:
+            if schema.is_current(db):
                 self._examined = self._read(db)
                 # It may be a copy of a database in use, without its log.
                 if self._directory.initialised and keys.PEER.name not in self._examined.meta:

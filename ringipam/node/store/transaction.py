@@ -12,7 +12,9 @@ from functools import cache
 from itertools import chain
 from typing import Any
 
+from ringipam.core import keys
 from ringipam.core.durable import BeginAnew, Change, PutAcceptor, Record, Recorded, Stored
+from ringipam.node.store import schema
 from ringipam.node.store.tables import TABLES, Row, recorded_row, row_sum
 
 HISTORY_ROWS_MAX = 100_000
@@ -84,6 +86,8 @@ def _write_entries(db: sqlite3.Connection, tables: dict[str, dict[Any, Any]]) ->
             _execute(db, _deletion, name, dropped)
         if put:
             _execute(db, _insertion, name, put)
+        if field == "meta" and keys.PROMISED_FLOOR.name in entries:
+            schema.note_promise(db)
 
 
 def _insert(db: sqlite3.Connection, table: str, rows: Iterable[Row]) -> None:

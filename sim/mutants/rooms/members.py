@@ -380,7 +380,7 @@ TESTED = (
         "S25",
         "founds-beside-a-refused-release",
         "A host with an empty disk forgets the ring of a host that it has refused for its release.",
-        Edit(Links._refusal_of, "there and not here", "there and not here and not is_too_old(hello)"),
+        Edit(Links._refusal_of, "there and not here", "there and not here and not self._greetings.is_older(hello)"),
     ),
     caught_by_tests(
         "S25",

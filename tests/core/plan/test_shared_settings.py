@@ -19,7 +19,7 @@ from ringipam.core.gossip.roster import POSITIONS
 from ringipam.core.holders.book import LeaseBook
 from ringipam.core.identity.history import History
 from ringipam.core.members.members import Members
-from ringipam.core.members.shared import DOCUMENTS_MAX, SharedDocuments
+from ringipam.core.members.shared import DOCUMENTS_MAX_BEFORE, SharedDocuments
 from ringipam.core.wire.codec import decode, encode
 from ringipam.core.wire.gossip import DocumentVersion, Rumour
 from ringipam.core.wire.gossip import Members as MemberPage
@@ -167,7 +167,7 @@ def test_what_no_correct_peer_sends_is_ignored() -> None:
     solo.allocate("first")
     solo.link(B)
     before = [*solo.peer.shared.documents]
-    too_many = tuple(DocumentVersion(f"pool/{number}", 1, B, "{}") for number in range(DOCUMENTS_MAX + 10))
+    too_many = tuple(DocumentVersion(f"pool/{number}", 1, B, "{}") for number in range(DOCUMENTS_MAX_BEFORE + 10))
 
     solo.receive(
         B,
@@ -178,7 +178,7 @@ def test_what_no_correct_peer_sends_is_ignored() -> None:
     assert [*solo.peer.shared.documents] == before
 
     solo.receive(B, Rumour(2, (), (), too_many))
-    assert len(solo.peer.shared.documents) == DOCUMENTS_MAX
+    assert len(solo.peer.shared.documents) == DOCUMENTS_MAX_BEFORE
 
 
 def test_a_document_of_a_newer_release_is_kept_and_passed_on() -> None:
