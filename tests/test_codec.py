@@ -91,9 +91,13 @@ if "dns" in FEATURES:
 
     records, parts = some(st.builds(names.Record, words, widths, st.booleans(), st.booleans())), st.integers(0, 20)
     BODIES |= {
-        names.NamesWanted: st.builds(names.NamesWanted, numbers, counts),
-        names.NamesChanged: st.builds(names.NamesChanged, numbers, counts, records, records),
-        names.NamesPage: st.builds(names.NamesPage, numbers, counts, parts, parts, records),
+        names.NamesWanted: st.builds(names.NamesWanted, numbers, counts, counts, numbers, st.booleans()),
+        names.NamesChanged: st.builds(names.NamesChanged, numbers, counts, records, records, counts, st.booleans()),
+        names.NamesPage: st.builds(names.NamesPage, numbers, counts, parts, parts, records, counts),
+        names.NamesVersions: st.builds(
+            names.NamesVersions, some(st.builds(names.TableVersion, peer_ids, numbers, counts))
+        ),
+        names.NamesUnwanted: st.builds(names.NamesUnwanted, counts),
     }
 
 if "page" in FEATURES:

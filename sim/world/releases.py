@@ -222,6 +222,8 @@ class _Translator:
             if issubclass(kind, tuple | list | set | frozenset):
                 return lambda value: kind(map(self, value))
             return lambda value: value
+        if hasattr(kind, "verbs"):  # a part, which an answer hands to the daemon
+            return lambda value: value
         target: Any = self._named(kind)
         if issubclass(kind, Enum):
             return lambda value: target[value.name]

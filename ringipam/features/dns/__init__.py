@@ -1,7 +1,8 @@
 """Containers find each other by name (docs/dns.md).
 
-    leases, engines ──▶ publisher.py ══ messages ══▶ directory.py ──▶ answers.py ──▶ server.py ──▶ upstream.py
-         on every host, once it is asked                      on hosts with --dns
+    leases, engines ──▶ publisher.py ══ messages ══▶ subscriber.py ──▶ index.py ──▶ directory.py ──▶ server.py
+                        audience.py                  comparison.py
+      on every host, once it is asked                                  on hosts with --dns
 
 Each host is the only writer of its own table of names. Nothing is stored or passed on, so no third host can revive the
 name of a container that has ended. No address depends on a name.

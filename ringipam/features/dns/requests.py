@@ -45,6 +45,8 @@ class ShowNames(Request[NamesReport], frozen=True):
     own: Annotated[bool, Outer("Only those of this host, and of users, machines and groups.")] = False
     limit: Annotated[int, Outer("At most so many records; 0 for all.", _limit)] = 0
 
+    is_routine = True
+
 
 class Lookups(Protocol):
     """The names that an asker finds, as they are now. Nothing is returned for what is not known."""
@@ -97,6 +99,8 @@ class NameContainers(Request[None], frozen=True):
 
     endpoints: Mapping[int, Endpoint]
 
+    is_routine = True
+
 
 class ChangeNames(Request[None], frozen=True):
     """Add a name to the label `dns` of leases, or remove one."""
@@ -108,3 +112,5 @@ class ChangeNames(Request[None], frozen=True):
     name: str
     """Without the domain. To remove all names, ""."""
     is_added: bool
+
+    is_routine = True

@@ -14,7 +14,7 @@ from ringipam.core.members.routing import FLOOD_MAX, LINKED_WANTED
 from ringipam.core.settings import name_of
 from ringipam.core.wire.links import RecallQuery
 from ringipam.core.wire.members import Ack, Ping
-from ringipam.features.dns import directory, publisher
+from ringipam.features.dns import publisher, subscriber
 from ringipam.features.dns.messages import NamesChanged, NamesPage, NamesWanted
 from ringipam.features.dns.requests import AwaitNamesWanted, ServeNames
 from sim.measure.mesh import mesh
@@ -94,7 +94,7 @@ def test_a_host_that_stays_silent_is_named_until_it_answers() -> None:
     assert "DNS lacks the names of h2, h3" in warnings(world, "h1")
 
     world.network.unsaid = frozenset()
-    world.run_for(directory.ASK_MS)
+    world.run_for(subscriber.POLL_MS)
 
     assert "DNS" not in warnings(world, "h1")
 
@@ -110,7 +110,7 @@ def test_no_question_to_a_silent_host_goes_through_all_neighbours() -> None:
     copies = Counter(question.at_ms for question in sent if (question.source, question.target) == ("h1", "h2"))
     first, *repeats = copies.values()
     assert first <= LINKED_WANTED
-    assert repeats == [directory.REPEAT_RELAYS, directory.REPEAT_RELAYS]
+    assert repeats == [subscriber.REPEAT_RELAYS, subscriber.REPEAT_RELAYS]
 
 
 def test_no_push_to_a_host_that_has_just_stopped_goes_through_all_neighbours() -> None:
@@ -132,7 +132,7 @@ def test_no_push_to_a_host_that_has_just_stopped_goes_through_all_neighbours() -
 def test_a_name_reaches_a_host_without_a_link_within_two_seconds() -> None:
     world = with_unlinked_pair()
     lookups = serve(world, "h1")
-    until(world, lambda: lookups.is_complete, directory.COMPLETE_MS - 1_000)
+    until(world, lambda: lookups.is_complete, subscriber.COMPLETE_MS - 1_000)
     sent = recorded(world, NamesChanged)
 
     name = start(world, "h2", 1)
@@ -145,7 +145,7 @@ def test_polls_cause_no_pushes() -> None:
     world, lookups = linked(10), []
     for host in world.hosts:
         lookups.append(serve(world, host))
-        world.run_for(directory.ASK_MS // 10)
+        world.run_for(subscriber.POLL_MS // 10)
     sent = recorded(world, NamesChanged)
 
     names = []
@@ -189,9 +189,9 @@ def test_a_host_that_has_restarted_is_asked_as_soon_as_it_has_a_link() -> None:
 def test_a_name_of_a_restarted_host_reaches_a_host_without_a_link_within_two_seconds(lost: set[type]) -> None:
     world = with_unlinked_pair()
     lookups = serve(world, "h1")
-    until(world, lambda: lookups.is_complete, directory.COMPLETE_MS)
+    until(world, lambda: lookups.is_complete, subscriber.COMPLETE_MS)
     world.network.unsaid = frozenset({NamesWanted})
-    world.run_for(2 * directory.ASK_MS)  # two questions are lost, so the next pause is long
+    world.run_for(2 * subscriber.POLL_MS)  # two questions are lost, so the next pause is long
     world.network.unsaid = frozenset(lost)
 
     restart(world, "h2")
@@ -224,4 +224,4 @@ def test_twenty_hosts_join_forty_busy_ones_and_none_is_accused() -> None:
 
     assert all(lookup.addresses(host) for lookup in lookups for host in world.hosts)
     assert not [text for *_, text in world.logged if "cannot be reached" in text]
-    assert len(sent) < 3 * 60 * 59 * 20_000 // directory.ASK_MS, "three times the questions of hosts at rest"
+    assert len(sent) < 3 * 60 * 59 * 20_000 // subscriber.POLL_MS, "three times the questions of hosts at rest"

@@ -10,7 +10,7 @@ from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.core.events import Send
 from ringipam.errors import NotFoundError
-from ringipam.features.dns import publisher
+from ringipam.features.dns import audience, publisher
 from ringipam.features.dns.messages import PAGE, NamesChanged, NamesPage, NamesWanted
 from ringipam.features.dns.requests import AwaitNamesWanted, ChangeNames, NameContainers, ServeNames, ShowNames
 from ringipam.model.attachment import HOST_NAME, NAMESPACE, POD
@@ -202,7 +202,7 @@ def test_a_new_table_waits_for_the_engines_and_they_are_read_only_while_it_is_wa
     assert (names(world), unwanted.open) == ({"web"}, True)
 
     world.crash("h1")
-    world.run_for(2 * publisher.WANTED_MS + 1_000)
+    world.run_for(2 * audience.WANTED_MS + 1_000)
     assert not unwanted.open
 
 
@@ -252,7 +252,7 @@ def test_a_host_keeps_no_table_and_sends_nothing_unless_it_is_asked(monkeypatch:
     serve(world)
     assert sent
     world.crash("h1")
-    world.run_for(2 * publisher.WANTED_MS + 1_000)
+    world.run_for(2 * audience.WANTED_MS + 1_000)
     assert not world.hosts["h2"].peer.state.leases.on_change
 
 
