@@ -102,6 +102,7 @@ def _parser() -> argparse.ArgumentParser:
         command.add_argument(
             "--features", action="store_true", help="with groups, spare addresses, DHCP and a second ring"
         )
+        command.add_argument("--forgetting", action="store_true", help="hosts forget each deleted document at once")
         profile = command.add_mutually_exclusive_group()
         profile.add_argument(
             "--strict",
@@ -185,7 +186,7 @@ def _plan(options: argparse.Namespace, seed: int) -> Plan:
     plan = replace(plan, features=bool(of_features), strict=options.strict, damage=damage)
     profiles.check(plan)
     released = ARCHIVE if options.mixed else ""
-    return replace(plan, released=released, mutant=options.mutant or "")
+    return replace(plan, released=released, forgetting=options.forgetting, mutant=options.mutant or "")
 
 
 def _run(options: argparse.Namespace) -> int:

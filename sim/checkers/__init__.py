@@ -40,6 +40,7 @@ def all_checkers(world: World) -> list[Checker]:
     from sim.checkers.leases.twice import NoAddressLeasedTwice
     from sim.checkers.members.agreement import OneRingIsFormed
     from sim.checkers.members.convergence import Convergence
+    from sim.checkers.members.forgetting import OnlyDeletedIsForgotten
     from sim.checkers.members.healing import ConvergesInTime
     from sim.checkers.members.news import NewsTravelsFast
     from sim.checkers.ownership.grants import SpaceIsGrantedOnce
@@ -83,6 +84,7 @@ def all_checkers(world: World) -> list[Checker]:
         LastingLeasesLast,
         AdoptedClaimsStay,
         PoolsAreRespected,
+        OnlyDeletedIsForgotten,
         DiskHoldsWhatMemoryDoes,
         OneRecordAStep,
         StartsAreCounted,

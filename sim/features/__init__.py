@@ -4,6 +4,7 @@ A folder has those of these files that it needs:
 
 * `daemon.py`: the simulated daemon and kernel, and runs of the feature alone. `add_parser` gives them a command.
 * `mixed.py`: `FEATURE`, its part in runs with all features (`feature.py`).
+* `deleting.py`: `Deleter`, which makes and deletes documents in runs with `--forgetting`.
 * `mutants.py`: `MUTANTS`, which seeds or exploration catch, and `TESTED`, which unit tests catch.
 * `explore.py`: `EXPLORATIONS`, small worlds with a search of their own, by name.
 """
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from sim.features.feature import Feature
 
 
-def modules(kind: Literal["daemon", "mixed", "mutants", "explore"]) -> list[ModuleType]:
+def modules(kind: Literal["daemon", "mixed", "deleting", "mutants", "explore"]) -> list[ModuleType]:
     """Import the file of this kind for each feature of the product that has one."""
     names = (name for name in FEATURES if (Path(__file__).parent / name / f"{kind}.py").exists())
     return [import_module(f"{__name__}.{name}.{kind}") for name in names]

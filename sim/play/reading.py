@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -15,7 +16,7 @@ from ringipam.model.config import check_timeout
 from ringipam.model.plan import Plan, read_plan
 from ringipam.model.text import probably_meant, typed
 from sim.play.deployment import Deployment, Event, Kind, Load, rates_of
-from sim.play.roster import Roster
+from sim.play.roster import HOSTS_MAX, TOO_MANY, Roster
 from sim.play.site import TIMEOUT_MS
 from sim.play.tables import Table
 from sim.play.times import HOUR_MS, parse_ms, time_text
@@ -155,6 +156,10 @@ def _events(top: Table, roster: Roster, duration_ms: int) -> tuple[Event, ...]:
             if until_ms.keys() >= {*present}:
                 raise table.error([event.kind], f"{event.kind}: at least one host must stay")
         events.append(event)
+    begins, ends = sorted(since_ms.values()), sorted(until_ms.values())
+    for (table, _), new in zip(timed, joining, strict=True):
+        if any(bisect(begins, since_ms[host]) - bisect(ends, since_ms[host]) > HOSTS_MAX for host in new):
+            raise table.error([Kind.JOIN], f"{Kind.JOIN}: {TOO_MANY}")
     return tuple(events)
 
 

@@ -11,6 +11,8 @@ from ringipam.model.names import check_name, host_named
 from ringipam.model.text import probably_meant, typed
 
 HOSTS_MAX = 100
+"""How many hosts can run at a time."""
+TOO_MANY = f"at most {HOSTS_MAX} hosts can be simulated at a time"
 NAMED_MAX = 5
 """How many hosts a text names."""
 
@@ -22,15 +24,18 @@ class Roster:
         self.group_of: dict[str, str] = {}
         """Host → its group, or ""."""
 
-    def add(self, hosts: object) -> list[str]:
-        """Add a number of hosts, or a number for each group. Returns their names, or raises RequestError."""
+    def add(self, hosts: object, running: int = 0) -> list[str]:
+        """Add a number of hosts, or a number for each group, to those that are `running`.
+
+        Returns their names, or raises RequestError.
+        """
         counts: Mapping[Any, Any] = hosts if isinstance(hosts, Mapping) else {None: hosts}
         if not counts or any(type(count) is not int or count < 1 for count in counts.values()):
             raise RequestError(
                 "write a number of hosts from 1 on, or a number for each group: { rack1 = 3, rack2 = 2 }"
             )
-        if len(self.group_of) + sum(counts.values()) > HOSTS_MAX:
-            raise RequestError(f"at most {HOSTS_MAX} hosts can be simulated")
+        if running + sum(counts.values()) > HOSTS_MAX:
+            raise RequestError(TOO_MANY)
         return [self._add_one(group) for group, count in counts.items() for _ in range(count)]
 
     def _add_one(self, given: str | None) -> str:

@@ -140,7 +140,8 @@ class Cluster:
         During a split, a new host is on the side of its group, or else with the hosts that were not named.
         """
         site = self._site
-        names = site.roster.add(hosts)
+        running = sum(host.up or name not in site.retired for name, host in site.world.hosts.items())
+        names = site.roster.add(hosts, running)
         for number, (named, before) in enumerate(self._splits):
             placed = site.roster.sides(named)
             site.split(placed)

@@ -167,6 +167,7 @@ def _header(plan: Plan) -> dict[str, object]:
     header: dict[str, object] = {"hosts": plan.hosts, "seconds": plan.seconds, "faults": plan.faults}
     header |= {"features": True} if plan.features else {}
     header |= {"strict": True} if plan.strict else {}
+    header |= {"forgetting": True} if plan.forgetting else {}
     return {**header, "mutant": plan.mutant} if plan.mutant else header
 
 

@@ -34,6 +34,8 @@ class Plan:
     """The name of a mutant (sim/mutants) to run on; "" is the sound core."""
     strict: bool = False
     """Whether the run stays within tier A (sim/runs/profiles.py). It needs `features`."""
+    forgetting: bool = False
+    """Whether documents are deleted all the time, and hosts forget each deletion as soon as they can."""
     damage: str = ""
     """The only event of tier B in a run that is otherwise within tier A. It needs `features`."""
 

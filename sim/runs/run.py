@@ -19,6 +19,7 @@ from sim.checkers.core.restarts import RisesFromEveryRecord
 from sim.checkers.members.healing import ConvergesInTime
 from sim.coverage import Marks
 from sim.faults import KINDS, Fault, besides, draw, plans, reboots, schedule, snapshots, upgrades
+from sim.features import modules
 from sim.features.world import RANGES, Features, second_ring
 from sim.mutants import applied, known
 from sim.runs import profiles
@@ -135,6 +136,11 @@ class Run:
             world.watch(_Wanting(world))
         else:
             world.watch(_Recovering(world, self.users))
+        if plan.forgetting:
+            for host in world.hosts.values():
+                host.settings = replace(host.settings, forget_from=1)
+            for module in modules("deleting"):
+                module.Deleter(world, world.loop.now + plan.quiet_ms + plan.seconds * 800)
         if checked and not plan.features:
             world.watch(Marks(world))
 

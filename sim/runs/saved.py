@@ -46,6 +46,7 @@ def dump(run: Run, result: Result) -> str:
         **({"released": plan.released} if plan.released else {}),
         **({"features": True, "swarm": plan.faults == "swarm"} if plan.features else {}),
         **({"strict": True} if plan.strict else {}),
+        **({"forgetting": True} if plan.forgetting else {}),
         **({"damage": plan.damage} if plan.damage else {}),
         "mutant": plan.mutant or None,
         "without": list(plan.without),
@@ -90,6 +91,7 @@ def _plan(data: object) -> Plan:
         features=_flag(data, "features") if "features" in data else False,
         mutant=_text(data, "mutant") if data.get("mutant") is not None else "",
         strict=_flag(data, "strict") if "strict" in data else False,
+        forgetting=_flag(data, "forgetting") if "forgetting" in data else False,
         damage=_text(data, "damage") if "damage" in data else "",
     )
     profiles.check(plan)

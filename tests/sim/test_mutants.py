@@ -101,7 +101,7 @@ def test_each_rule_about_who_has_an_address_has_a_mutant_for_runs_with_all_featu
 PLANTED_BY_HAND = {
     *("FencedIssuesNothing", "LostMemoryIsNoticed", "DoubtfulIsListed"),
     *("PromisesAreKept", "EpochsAndStandingsGoOn"),
-    *("LastingLeasesLast", "PoolsAreRespected"),
+    *("LastingLeasesLast", "PoolsAreRespected", "OnlyDeletedIsForgotten"),
 }
 """No mutant is for these checkers. The bugs that they must catch are in test_checkers.py."""
 

@@ -1,6 +1,6 @@
 """Reads and writes the documents `stays/ADDRESS`. Each names the service for which an address is kept.
 
-They are named after addresses, as a deleted document stays for ever and names of pods have no end.
+They are named after addresses, as a deleted document can stay for long and names of pods have no end.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ from ringipam.features.tenants.requests import (
     StoreToken,
 )
 from ringipam.features.tenants.tables import Tenant, withheld
-from ringipam.features.tenants.tokens import GENERATION, Token, generation_of, read_token
+from ringipam.features.tenants.tokens import GENERATION, Token, generation_of, read_token, stored_token
 from ringipam.model.apart import TENANT
 from ringipam.model.names import names_text
 from ringipam.model.plan import TOKEN, Plan, read_table
@@ -37,7 +37,7 @@ from ringipam.model.times import time_text
 
 TOKENS_MAX = 10_000
 EVER_MAX = 50_000
-"""With the revoked tokens, whose documents stay. The rest of `MACHINES_MAX` is for the other kinds in `MANY`."""
+"""With the revoked tokens, until they are forgotten. The rest of `MACHINES_MAX` is for the other kinds in `MANY`."""
 
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
@@ -52,6 +52,7 @@ class Tokens(Part):
         self._showing: Waiting[None] = Waiting(peer.state)
         peer.receipts.kinds.add(TOKEN)
         peer.planner.consequences.append(self._end_with_tenants)
+        peer.forgetting.on_agreed.append(self._end_generations)
 
     def verbs(self) -> Verbs:
         return {
@@ -68,16 +69,41 @@ class Tokens(Part):
         Release 0.6 deletes a tenant without that. So they also end when the name of a deleted tenant is used again.
         """
         contents = self.shared.contents
-        ended = {
+        tenants = {
             name.removeprefix(f"{TENANT}/")
             for name, text in changed.items()
-            if name.startswith(f"{TENANT}/") and name in self.shared.documents and not (text and name in contents)
+            if name.startswith(f"{TENANT}/") and not (text and name in contents)
         }
-        if not ended:
+        if not tenants:
             return {}
-        tokens = ((name, read_token(contents, name)) for name in contents if name.startswith(TOKEN))
-        revoked = {name: "" for name, token in tokens if token is not None and token.tenant in ended}
-        return revoked | {GENERATION + tenant: str(generation_of(contents, tenant) + 1) for tenant in sorted(ended)}
+        tokens = ((name, stored_token(contents, name)) for name in self.shared.live(TOKEN))
+        revoked = {name: token.tenant for name, token in tokens if token and token.tenant and token.tenant in tenants}
+        ended = {tenant for tenant in tenants if f"{TENANT}/{tenant}" in self.shared.documents}.union(revoked.values())
+        generations = {GENERATION + tenant: str(self._next_generation(tenant)) for tenant in sorted(ended)}
+        return dict.fromkeys(revoked, "") | generations
+
+    def _next_generation(self, tenant: str) -> int:
+        """No generation exceeds the number of its document. So the promised floor covers the forgotten generations."""
+        return max(generation_of(self.shared.contents, tenant), self.shared.floor.promised) + 1
+
+    def _end_generations(self, floor_before: int) -> None:
+        """Delete the tokens that have ended with their tenants, and the generations that end no token any more.
+
+        Every member knew a generation up to `floor_before` when it promised the new floor. So the new floor covers all
+        tokens of earlier generations, and no member has one that this host lacks.
+        """
+        contents = self.shared.contents
+        tokens = ((name, stored_token(contents, name)) for name in self.shared.live(TOKEN))
+        ended = {name: token.tenant for name, token in tokens if token and read_token(contents, name) is None}
+        needed = {*ended.values(), *(name.removeprefix(f"{TENANT}/") for name in self.shared.live(f"{TENANT}/"))}
+        unneeded = [
+            name
+            for name in self.shared.live(TOKEN)
+            if name.startswith(GENERATION)
+            and name.removeprefix(GENERATION) not in needed
+            and self.shared.documents[name][0].number <= floor_before
+        ]
+        self.shared.change(dict.fromkeys((*ended, *unneeded), ""))
 
     def _check_may_change(self) -> None:
         if self.history.fenced:
@@ -106,12 +132,12 @@ class Tokens(Part):
 
     def _check_room(self) -> None:
         if len(self.shared.documents) >= TOKENS_MAX:
-            names = [name for name in self.shared.documents if name.startswith(TOKEN)]
-            if len(names) >= EVER_MAX:
+            if len(self.shared.of_kind(TOKEN)) >= EVER_MAX:
                 raise RequestError(
-                    f"this cluster has made {EVER_MAX:,} tokens, which is the limit, also after revoking"
+                    f"there are {EVER_MAX:,} tokens with the revoked ones, which is the limit. Revoked tokens are"
+                    " forgotten once every member is upgraded and answers: see `ringipam peers`"
                 )
-            if sum(name in self.shared.contents for name in names) >= TOKENS_MAX:
+            if sum(not name.startswith(GENERATION) for name in self.shared.live(TOKEN)) >= TOKENS_MAX:
                 raise RequestError(
                     f"there are {TOKENS_MAX:,} tokens, which is the limit: revoke expired or unused ones"
                 )

@@ -1,10 +1,11 @@
 """Shared tokens, and the documents `token/ID` that describe them.
 
 A token is `ringipam_ID_SECRET`. The id is public. Hosts store only the SHA-256 of the secret, which is too long to
-guess. A document is written once, with version 1. Revoking deletes it with version 2, which wins in every order.
+guess. A document is written once. Revoking deletes it with the next version, which wins in every order.
 
 Deleting a tenant revokes its tokens. But a host that is cut off may have made one that the deleting host does not know.
-So the deletion also raises the tenant's *generation*, and a token counts only in the generation in which it was made.
+So the deletion also raises the tenant's *generation*, which ends the tokens of earlier generations. Once all members
+have deleted those tokens, the generation is deleted too.
 """
 
 from __future__ import annotations
@@ -67,8 +68,13 @@ def generation_of(contents: Mapping[str, str], tenant: str | None) -> int:
 
 def read_token(contents: Mapping[str, str], name: str) -> Token | None:
     """Return the token of a document; None if it has ended for good, or if this release does not understand it."""
+    token = stored_token(contents, name)
+    return token if token is not None and token.generation >= generation_of(contents, token.tenant) else None
+
+
+def stored_token(contents: Mapping[str, str], name: str) -> Token | None:
+    """Like `read_token`, but also return a token that has ended with its tenant."""
     try:
-        token = json.decode(contents.get(name, ""), type=Token)
+        return json.decode(contents.get(name, ""), type=Token)
     except DecodeError:
         return None
-    return token if token.generation == generation_of(contents, token.tenant) else None

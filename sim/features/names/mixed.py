@@ -82,7 +82,7 @@ class NoNameIsHeldTwice(Checker):
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         documents = [change for change in changes if type(change) is PutDocument and change.name.startswith(KIND)]
         for document in documents:
-            if not document.versions[0].content and document.versions[0].writer == host.settings.peer:
+            if any(not first.content and first.writer == host.settings.peer for first in document.versions[:1]):
                 for told in self._told.values():
                     if KIND + told["set"] == document.name and self._is_held(told):
                         self.fail(f"{host.name} deleted the set {told['set']}, but {_holder(told)} has {told['name']}")

@@ -136,4 +136,4 @@ def test_the_number_of_tokens_is_limited(monkeypatch):
     answer(world, "h1", RevokeToken(id_of(1)))
     assert answer(world, "h1", storing(3))["id"] == id_of(3)
     answer(world, "h1", RevokeToken(id_of(2)))
-    refusal(world, "h1", storing(4), RequestError, "has made 3 tokens, which is the limit")
+    refusal(world, "h1", storing(4), RequestError, "3 tokens with the revoked ones, which is the limit")
