@@ -7,6 +7,7 @@ from ringipam.core.members.duplicates import Duplicates
 from ringipam.core.members.election import Election
 from ringipam.core.members.gossip import Gossip
 from ringipam.core.members.greetings import Greetings
+from ringipam.core.members.keepers import duties_of
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
 from ringipam.core.members.pages import Batches
@@ -381,6 +382,18 @@ TESTED = (
         "founds-beside-a-refused-release",
         "A host with an empty disk forgets the ring of a host that it has refused for its release.",
         Edit(Links._refusal_of, "there and not here", "there and not here and not self._greetings.is_older(hello)"),
+    ),
+    caught_by_tests(
+        "S25",
+        "dead-member-has-no-keeper",
+        "Among many members, nobody dials a dead member before it has formed a second ring.",
+        Edit(duties_of, "closer < KEEPERS", "False"),
+    ),
+    caught_by_tests(
+        "S25",
+        "only-peer-is-left-to-keepers",
+        "A host leaves its only PEER to keepers, which may not be able to reach it.",
+        Edit(Dialler._is_left_to_keepers, "> FEW_PEERS", "> 0"),
     ),
     caught_by_tests(
         "S25",
