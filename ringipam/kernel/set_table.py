@@ -30,7 +30,7 @@ from ringipam.kernel.own_table import OwnTable
 
 BEGIN, END = 0x10, 0x11
 GET_TABLE = 0xA01
-NEW_ELEMENT, DELETE_ELEMENT = 0xA0C, 0xA0E
+NEW_ELEMENT, GET_ELEMENT, DELETE_ELEMENT = 0xA0C, 0xA0D, 0xA0E
 OF_NFTABLES, INET = bytes((0, 0, 0, 10)), bytes((1, 0, 0, 0))
 """struct nfgenmsg, for the ends of a transaction and for its messages."""
 TABLE, SET = 1, 2
@@ -103,8 +103,8 @@ class SetTable(Changes):
         """Make all of these changes, or none."""
         batch = [
             _message(BEGIN, OF_NFTABLES),
-            *(_message(DELETE_ELEMENT, self._body(element._replace(data=()))) for element in removed),
-            *(_message(NEW_ELEMENT, self._body(element), CREATE) for element in added),
+            *(_message(DELETE_ELEMENT, element_body(self._name, element._replace(data=()))) for element in removed),
+            *(_message(NEW_ELEMENT, element_body(self._name, element), CREATE) for element in added),
             _message(END, OF_NFTABLES),
         ]
         self._writer.send(b"".join(batch))
@@ -115,12 +115,13 @@ class SetTable(Changes):
         if code:
             raise OSError(-code, os.strerror(-code))
 
-    def _body(self, element: Element) -> bytes:
-        fields = nested(KEY, _value(element.key))
-        if element.data:
-            fields += nested(DATA, _value(element.data))
-        names = attribute(TABLE, _terminated(self._name)) + attribute(SET, _terminated(element.set_name))
-        return INET + names + nested(ELEMENTS, nested(ELEMENT, fields))
+
+def element_body(table: str, element: Element) -> bytes:
+    fields = nested(KEY, _value(element.key))
+    if element.data:
+        fields += nested(DATA, _value(element.data))
+    names = attribute(TABLE, _terminated(table)) + attribute(SET, _terminated(element.set_name))
+    return INET + names + nested(ELEMENTS, nested(ELEMENT, fields))
 
 
 def _value(fields: Iterable[bytes]) -> bytes:
