@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
@@ -38,9 +39,13 @@ def _changed(before: Tables, changes: list[ChangeDict]) -> Tables:
 def _moved_pools(before: Tables, after: Tables, leases: Callable[[], list[Lease]]) -> Iterator[str]:
     """The pools whose leases get another tenant. Addresses are compared, as a pool can get a new name or CIDR too."""
     earlier = list(_pools(before))
+    earlier.sort(key=lambda pool: pool[1].end)
+    ends = [span.end for _, span, _ in earlier]
     for name, span, tenant in _pools(after):
         counts: dict[str, int] = {}
-        for _, former_span, former in earlier:
+        # Two subnets have addresses in common only if one lies in the other.
+        near = earlier[bisect_right(ends, span.start) : bisect_right(ends, span.end) + 1]
+        for _, former_span, former in near:
             if former != tenant and (both := span.intersect(former_span)):
                 found = sum(lease.at in both and not _is_of(lease, tenant) for lease in leases())
                 counts[former] = counts.get(former, 0) + found

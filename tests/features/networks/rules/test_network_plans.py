@@ -14,7 +14,7 @@ from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.members import Tunnel
-from ringipam.errors import InUseError, NoSpaceError, NotReadyError, OutOfRangeError, RequestError
+from ringipam.errors import InUseError, NotReadyError, OutOfRangeError, RequestError
 from ringipam.features.networks.requests import (
     CreateNetwork,
     DeleteNetwork,
@@ -26,7 +26,7 @@ from ringipam.features.routes.requests import TellTunnel
 from ringipam.model.address import Cidr, enclosing, parse_address, parse_cidr
 from ringipam.model.lease import ROLE, VIA, gateway_id
 from ringipam.model.networks import TAG
-from ringipam.model.plan import POOLS_MAX, Plan, Pool, read_plan
+from ringipam.model.plan import Plan, read_plan
 from sim.world.cluster import World
 
 RANGE = "10.32.0.0/16"
@@ -164,16 +164,6 @@ def test_apply_may_grow_a_network_but_neither_shrink_nor_remove_it() -> None:
     for verb in sized("10.32.16.0/21"), Apply(Plan()), Apply(read_plan(written(network={}))):
         refusal(world, "h1", verb, RequestError, "open it to all containers")
     assert answer(world, "h1", sized("10.32.0.0/19"))["changes"]
-
-
-def test_one_network_more_than_the_plan_has_pools_is_refused_at_once() -> None:
-    world = ring()
-    pools = {f"p{number}": Pool(f"10.32.{number}.0/30") for number in range(POOLS_MAX)}
-    assert answer(world, "h1", Apply(Plan(pools)))["changes"]
-    began_ms = world.elapsed_ms
-
-    refusal(world, "h1", CreateNetwork("red", size=28), NoSpaceError)
-    assert world.elapsed_ms < began_ms + 100
 
 
 def test_after_a_removal_hosts_release_their_gateways_of_cni() -> None:

@@ -1,0 +1,49 @@
+"""Says whether the plan has room for more pools.
+
+Release 0.6 reads only 256 pools, and would issue the addresses of the others to anybody. So a plan grows past that only
+once no member can run that release any more (members/forgetting.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from ringipam.core.members.forgetting import POOLS_MIN, Forgetting
+from ringipam.core.part import Part
+from ringipam.core.state import State
+from ringipam.errors import NoSpaceError, NotReadyError
+from ringipam.model.plan import POOLS_MAX, POOLS_MAX_BEFORE
+
+
+class RoomForPools(Part):
+    def __init__(self, state: State, forgetting: Forgetting) -> None:
+        super().__init__(state)
+        self._forgetting = forgetting
+        self._obstacle = "they have not been asked yet"
+
+    @property
+    def most(self) -> int:
+        return POOLS_MAX if self.shared.is_past_oldest else POOLS_MAX_BEFORE
+
+    def make(self, pools: int, then: Callable[[], None]) -> None:
+        """Try to make room for a plan with so many pools. `then` is called in any case, perhaps at once."""
+        if pools >= POOLS_MIN:
+            self._forgetting.close_gate(partial(self._asked, then))
+        else:
+            then()
+
+    def _asked(self, then: Callable[[], None], obstacle: str) -> None:
+        self._obstacle = obstacle
+        then()
+
+    def check(self, pools: int) -> None:
+        """Raise an error if the plan may not grow to so many pools now."""
+        if pools <= max(self.most, len(self.pools.all)):
+            return
+        if pools > POOLS_MAX:
+            raise NoSpaceError(f"the address plan can have {POOLS_MAX:,} pools and networks, which is the most")
+        raise NotReadyError(
+            f"the address plan can have more than {POOLS_MAX_BEFORE} pools and networks only once every member has"
+            f" answered with release 0.7 or later: {self._obstacle}"
+        )
