@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ringipam.core.effects import Effects
+from ringipam.core.learning import is_known
 from ringipam.core.outbox import Outbox
 from ringipam.core.peer import Peer
 from ringipam.core.settings import Settings
@@ -152,5 +153,11 @@ TESTED = (
         "clock-ends-a-strict-rest",
         "A restart with a clock that is ahead ends the time in which a removed host can object.",
         Edit(Settings.rest_ms_after_start, "if strict else left_ms", "if False else left_ms"),
+    ),
+    caught_by_tests(
+        "S48",
+        "unknown-newcomer-writes",
+        "A newcomer changes the plan before any member knows it.",
+        Edit(is_known, "any(part.possession.ring.owners())", "True"),
     ),
 )

@@ -5,6 +5,8 @@ from __future__ import annotations
 from ringipam.core.members.dialler import Dialler
 from ringipam.core.members.duplicates import Duplicates
 from ringipam.core.members.election import Election
+from ringipam.core.members.floor import Floor, remaining_at
+from ringipam.core.members.forgetting import Forgetting
 from ringipam.core.members.gossip import Gossip
 from ringipam.core.members.greetings import Greetings
 from ringipam.core.members.keepers import duties_of
@@ -472,5 +474,67 @@ TESTED = (
         "conflicts-are-hidden",
         "Of two changes that were made at the same time, one disappears without a word.",
         Edit(SharedDocuments._add, "[:VERSIONS_MAX]", "[:1]"),
+    ),
+    caught_by_tests(
+        "S48",
+        "late-version-returns",
+        "A host takes a version below its floor for news.",
+        Edit(Floor.is_forgotten, "if not self.number or", "if True or"),
+    ),
+    caught_by_tests(
+        "S48",
+        "writes-below-its-promise",
+        "A new version gets a number that the floor covers.",
+        Edit(Floor.least_number, "self.promised + 1", "1"),
+    ),
+    caught_by_tests(
+        "S48",
+        "loser-outlasts-the-deletion",
+        "A change that has lost against a deletion takes effect when the deletion is forgotten.",
+        Edit(remaining_at, "versions[:index]", "versions[:index] + versions[index + 1 :]"),
+    ),
+    caught_by_tests(
+        "S48",
+        "forgets-without-a-silent-member",
+        "The floor rises although a member has not answered.",
+        Edit(Forgetting._begin, "obstacle := self._obstacle()", "obstacle := None"),
+        Edit(Forgetting._collected, "if silent:", "if False:"),
+        Edit(Forgetting._collected, "answer is None or", "answer and"),
+    ),
+    caught_by_tests(
+        "S48",
+        "forgets-without-comparing",
+        "The floor rises although the members have different versions.",
+        Edit(Forgetting._state, "if floor else", "if False else"),
+    ),
+    caught_by_tests(
+        "S48",
+        "forgets-without-a-newcomer",
+        "The floor rises without a member that has joined since the question.",
+        Edit(Forgetting._collected, "answer is None or", "answer and"),
+    ),
+    caught_by_tests(
+        "S48",
+        "greeting-lacks-the-promise",
+        "A newcomer does not learn the promise with its ring.",
+        Edit(Links._accept, "self.shared.floor.promise(hello.promised)", "pass"),
+    ),
+    caught_by_tests(
+        "S48",
+        "floor-is-taken-on-trust",
+        "A newcomer raises its floor before it has all documents.",
+        Edit(Forgetting._catch_up, "raised == self._answered", "True"),
+    ),
+    caught_by_tests(
+        "S48",
+        "old-disk-keeps-forgotten-pools",
+        "Nobody tells a host with an old disk that its pools were deleted.",
+        Edit(SharedDocuments.deletions_for, "found.append(deletion_of(version))", "pass"),
+    ),
+    caught_by_tests(
+        "S48",
+        "promise-admits-the-release-before",
+        "After its promise, a host still accepts a release that cannot keep it.",
+        Edit(Greetings.protocol_min, "if self._floor.promised", "if False"),
     ),
 )

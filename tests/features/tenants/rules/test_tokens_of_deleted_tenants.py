@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from support.verbs import answer, cut_off, restart, until
 from support.worlds import world_of
 from token_worlds import accepts, apply, caller, id_of, plan, storing
 
 from ringipam.features.tenants.requests import ShowTokens
+from sim.world.cluster import World
 
 BOTH = plan(acme=["a"], globex=["b"])
 
@@ -52,6 +55,47 @@ def test_tokens_that_an_earlier_release_has_left_end_when_the_name_is_used_again
     peer = world.hosts["h1"].peer
     assert peer is not None
     peer.shared.change({"tenant/acme": ""})
+
+    apply(world, BOTH)
+
+    assert caller(world, "h1") is None
+
+
+def eager_world() -> World:
+    """Three hosts that forget each deletion as soon as they can."""
+    world = world_of(3)
+    for host in world.hosts.values():
+        host.settings = replace(host.settings, forget_from=1)
+        restart(world, host.name, run_ms=3_000)
+    return world
+
+
+def test_a_deleted_tenant_leaves_no_document_and_no_token_of_a_host_that_was_cut_off() -> None:
+    world = eager_world()
+    apply(world, BOTH)
+    world.run_for(2_000)
+    cut_off(world, "h3")
+    apply(world, plan(globex=["b"]))
+    answer(world, "h3", storing(tenant="acme"))
+
+    world.network.mend_all()
+    world.run_for(60_000)
+
+    for host in world.hosts.values():
+        assert [name for name in host.disk.durable.documents if "acme" in name or "token/" in name] == []
+    apply(world, BOTH)
+    answer(world, "h1", storing(2, tenant="acme"))
+    assert [accepts(world, "h1", number) for number in (1, 2)] == [False, True]
+
+
+def test_tokens_that_an_earlier_release_has_left_end_also_if_their_tenant_is_forgotten() -> None:
+    world = eager_world()
+    apply(world, BOTH)
+    answer(world, "h1", storing(tenant="acme"))
+    peer = world.hosts["h1"].peer
+    assert peer is not None
+    peer.shared.change({"tenant/acme": ""})
+    until(world, lambda: "tenant/acme" not in peer.shared.documents, 20_000)
 
     apply(world, BOTH)
 
