@@ -63,7 +63,10 @@ def replace_host(cluster: Cluster, turn: int) -> None:
     (newcomer,) = cluster.join()
     cluster._site.perform(newcomer.name, Tell("words", (newcomer.name,)))
     depart = cluster.leave if turn % REMOVE_EVERY else cluster.remove
-    depart(cluster.hosts[0].name)
+    oldest = cluster.hosts[0].name
+    depart(oldest)
+    for host in cluster:
+        host.forget(f"{oldest}:6783")  # a PEER is dialled until then, as a new host there must find the ring (S25)
 
 
 def split(cluster: Cluster, turn: int) -> None:

@@ -1,6 +1,6 @@
 """Each peer with --kubernetes-remove-deleted declares in a shared document which Node it is.
 
-A deleted document stays for ever, so documents are not named after peers or Nodes. They are numbered slots, such as
+A deleted document can stay for long, so documents are not named after peers or Nodes. They are numbered slots, such as
 `node/17`. A slot belongs to the writer of the version in effect, and is free again once that peer is gone. If two peers
 take one slot at the same time, the loser sees that and takes another slot. A lost declaration removes nobody.
 

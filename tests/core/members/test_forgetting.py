@@ -9,6 +9,7 @@ from support.verbs import answer, cut_off, refusal, restart, until, warnings
 from support.worlds import with_old_host
 
 from ringipam.api.cluster import Apply, Leave, Prime
+from ringipam.api.views import ShowStatus
 from ringipam.core import keys
 from ringipam.core.members import departed
 from ringipam.core.members.gossip import Gossip
@@ -271,3 +272,4 @@ def test_the_gate_waits_for_the_release_before_and_then_refuses_it() -> None:
     assert newcomer.peer is not None
     assert not newcomer.peer.cluster
     assert "upgrade ringipam on h4" in warnings(world, "h1")
+    assert answer(world, "h1", ShowStatus())["state"] == "ready"
