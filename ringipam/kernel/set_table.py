@@ -19,14 +19,14 @@ from ringipam.kernel.netlink import (
     HEADER,
     RECEIVE_BYTES,
     REQUEST,
-    Changes,
     Netlink,
     attribute,
     ignoring,
     nested,
 )
-from ringipam.kernel.nftables import NETLINK_NETFILTER, RULES
+from ringipam.kernel.nftables import NETLINK_NETFILTER
 from ringipam.kernel.own_table import OwnTable
+from ringipam.kernel.rule_changes import RuleChanges, writer_of_elements
 
 BEGIN, END = 0x10, 0x11
 GET_TABLE = 0xA01
@@ -59,17 +59,16 @@ def has_table(name: str) -> bool:
     return False
 
 
-class SetTable(Changes):
+class SetTable(RuleChanges):
     """Its descriptor is readable after a change of nftables. Each method raises OSError, and all but `any` block."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(RULES, NETLINK_NETFILTER)
+        super().__init__()
         self._name = name
         with suppress(OSError):  # in a user namespace
             self._socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, QUEUE_BYTES)
         # It stays open, as the kernel waits for all processors when a socket is closed after a transaction.
-        self._writer = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
-        self._writer.bind((0, 0))
+        self._writer = writer_of_elements()
 
     def __exit__(self, *error: object) -> None:
         self._writer.close()

@@ -208,6 +208,12 @@ def difference(ranges: Iterable[tuple[int, int]], holes: Iterable[tuple[int, int
     return [Range(start, end) for start, end in _without(merged(ranges), merged(holes))]
 
 
+def clipped(ranges: Sequence[Range], span: Range) -> list[Range]:
+    """Return the parts of sorted ranges that lie in a span. It reads only those near the span."""
+    near = ranges[max(0, bisect_left(ranges, (span.start,)) - 1) : bisect_left(ranges, (span.end,))]
+    return list(filter(None, map(span.intersect, near)))
+
+
 def spliced(ranges: list[Range], span: Range, new: Iterable[Range]) -> list[Range]:
     """Return a copy of sorted ranges that has just the `new` ones inside a span. It reads only those near the span."""
     first = max(0, bisect_left(ranges, (span.start,)) - 1)

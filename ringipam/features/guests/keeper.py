@@ -17,8 +17,8 @@ from ringipam.host.addresses import addresses_of_hosts, version_of_hosts
 from ringipam.host.upkeep import Problems, next_change, running
 from ringipam.kernel import guests, nftables
 from ringipam.kernel.exits import InterfaceChanges, read_interfaces
-from ringipam.kernel.netlink import Changes
 from ringipam.kernel.own_table import OwnTable
+from ringipam.kernel.rule_changes import RuleChanges
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import parse_address
 from ringipam.model.config import parse_endpoint
@@ -144,7 +144,7 @@ class TableKeeper:
             with ExitStack() as stack:
                 changes = None
                 with suppress(OSError):  # the kernel has no nftables, which `_apply` reports
-                    changes = stack.enter_context(Changes(nftables.RULES, nftables.NETLINK_NETFILTER))
+                    changes = stack.enter_context(RuleChanges())
                 while True:
                     news.take()
                     if changes is not None:

@@ -21,9 +21,9 @@ import trio
 
 from ringipam.errors import RingIpamError
 from ringipam.kernel import firewall, nftables
-from ringipam.kernel.netlink import Changes
 from ringipam.kernel.programs import output_of
 from ringipam.kernel.routes import may_change_routes
+from ringipam.kernel.rule_changes import RuleChanges
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import family_of
 from ringipam.model.attachment import NETWORK
@@ -75,7 +75,7 @@ class FlushedContainers:
         with ExitStack() as stack:
             changes = None
             with suppress(OSError):  # the kernel has no nftables
-                changes = stack.enter_context(Changes(nftables.RULES, nftables.NETLINK_NETFILTER))
+                changes = stack.enter_context(RuleChanges())
             while True:
                 begun_s = trio.current_time()
                 wait_s = LOOK_S
