@@ -83,12 +83,16 @@ class Interface(AsyncMethods, ABC):
     async def allocate_all(
         self,
         id: str,  # noqa: A002
-        subnets: Iterable[str | Network],
+        subnets: Iterable[str | Network] = (),
         timeout: float = USUAL_TIMEOUT,
         labels: Mapping[str, str] | None = None,
+        pool: str = "",
     ) -> list[Lease]:
-        """Allocate an address of each subnet, in their order, or none. Raises the same errors as `allocate`."""
-        return await self._leases(AllocateAll, id=id, subnets=subnets, timeout=timeout, labels=labels or {})
+        """Allocate an address of each subnet, in their order, or none. Raises the same errors as `allocate`.
+
+        With the `pool` of a network in place of subnets, it gives an address of each of its families, IPv4 first.
+        """
+        return await self._leases(AllocateAll, id=id, subnets=subnets, timeout=timeout, labels=labels or {}, pool=pool)
 
     async def claim(
         self,

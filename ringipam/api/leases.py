@@ -4,10 +4,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Annotated, Literal, NamedTuple, Self
 
 from msgspec import UNSET, DecodeError, Meta, Struct, UnsetType, convert, field, json
+from msgspec.structs import replace
 
 from ringipam.api.fields import DryRun, Labels, PoolName, Text, Time, Timeout, own_labels
 from ringipam.api.overview import overview
-from ringipam.api.request import Answer, Json, Outer, Report, Request, Verb, about, served
+from ringipam.api.request import Answer, Ask, Json, Outer, Report, Request, Verb, about, served
 from ringipam.errors import RequestError
 from ringipam.model.address import Address, Cidr, Network, Range, parse_interface, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, OLDER_THAN_S_MAX, check_age
@@ -279,14 +280,41 @@ class AllocateAll(Request[AllLeased], frozen=True):
     def from_outside(
         cls,
         holder: NewHolder,
-        subnets: Annotated[list[str], Outer("One address of each, as CIDRs.")],
         timeout_ms: Timeout,
         labels: Labels,
-    ) -> Self:
+        subnets: Annotated[list[str], Outer("One address of each, as CIDRs.", default=[])],
+        pool: Annotated[str, Outer("Instead of subnets: one address of each family of this pool's network.")] = "",
+    ) -> Verb:
+        if pool and subnets:
+            raise RequestError("name subnets or a pool, not both")
+        if pool:
+            return AllocateEachFamily(Allocate(holder, None, timeout_ms, labels=labels, pool=pool))
         if not 1 <= len(subnets) <= SUBNETS_MAX:
-            raise RequestError(f"subnets is a list of 1 to {SUBNETS_MAX} subnets")
+            raise RequestError(f"subnets is a list of 1 to {SUBNETS_MAX} subnets, unless a pool is named")
         parts = tuple(Allocate(holder, parse_subnet(subnet), timeout_ms, labels=labels) for subnet in subnets)
         return cls(parts, timeout_ms)
+
+
+class Families(Struct, frozen=True):
+    pools: tuple[str, ...]
+
+
+class FindFamilies(Request[Families], frozen=True):
+    """Return a pool of each family of a pool's network, IPv4 first. Outside of networks, only the pool itself."""
+
+    pool: str
+
+
+class AllocateEachFamily(Request[AllLeased], frozen=True):
+    """Make one request for each family of the network of its pool. All of them get an address, or none."""
+
+    request: Allocate
+
+    async def send(self, ask: Ask) -> Answer:
+        found = await ask(FindFamilies(self.request.pool))
+        assert isinstance(found, Families)
+        requests = tuple(replace(self.request, pool=pool) for pool in found.pools)
+        return await ask(AllocateAll(requests, self.request.timeout_ms))
 
 
 # Only once, as the address may have a new holder by then (safety.md S22).

@@ -91,16 +91,18 @@ class AsyncMethods:
         :param address: HOST or HOST:PORT."""
 
     async def create_network(
-        self, name: str, size: int | None = None, subnet: str | Network | None = None
+        self, name: str, size: int | None = None, subnet: str | Network | None = None, ipv6: bool = False
     ) -> results.ChangedNetworkDict:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
-        It forms the ring if there is none. Without `subnet`, it raises NotReadyError if a host is silent. Its `details`
-        have the `hosts`, and a `subnet` with which the call would go on.
+        It forms the ring if there is none. Without `subnet`, it raises NotReadyError if silent hosts own half of the
+        range or more, or if a host is silent while one runs release 0.6. Its `details` have the `hosts`, and a `subnet`
+        with which the call would go on.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.
-        :param subnet: Exactly this subnet, as a CIDR."""
+        :param subnet: Exactly this subnet, as a CIDR.
+        :param ipv6: Add a subnet of IPv6, as the pool `NAME.v6`."""
 
     async def dns_names(
         self, text: str = "", address: str | Address | None = None, own: bool = False, limit: int = 0
@@ -263,11 +265,11 @@ class AsyncMethods:
         :param timeout: Maximum wait in seconds."""
 
     async def remove_network(self, name: str) -> results.ChangedNetworkDict:
-        """Remove a network, with the pool of its name.
+        """Remove a network, with the pools that its creation has made.
 
-        It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
-        The error has the `leases` or the `hosts`, and `only_gateways` if only gateways of Docker are left. Their
-        release takes a moment.
+        It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a silent host owns
+        a part of it. The error has the `leases` or the `hosts`, and `only_gateways` if only gateways of Docker are
+        left. Their release takes a moment.
 
         :param name: The name of the network."""
 
@@ -447,9 +449,16 @@ class BlockingMethods:
         True"""
 
     def allocate_all(
-        self, id: str, subnets: Iterable[str | Network], timeout: float = 30.0, labels: Mapping[str, str] | None = None
+        self,
+        id: str,
+        subnets: Iterable[str | Network] = (),
+        timeout: float = 30.0,
+        labels: Mapping[str, str] | None = None,
+        pool: str = "",
     ) -> list[Lease]:
-        """Allocate an address of each subnet, in their order, or none. Raises the same errors as `allocate`."""
+        """Allocate an address of each subnet, in their order, or none. Raises the same errors as `allocate`.
+
+        With the `pool` of a network in place of subnets, it gives an address of each of its families, IPv4 first."""
 
     def claim(
         self,
@@ -626,16 +635,18 @@ class BlockingMethods:
         :param address: HOST or HOST:PORT."""
 
     def create_network(
-        self, name: str, size: int | None = None, subnet: str | Network | None = None
+        self, name: str, size: int | None = None, subnet: str | Network | None = None, ipv6: bool = False
     ) -> results.ChangedNetworkDict:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
-        It forms the ring if there is none. Without `subnet`, it raises NotReadyError if a host is silent. Its `details`
-        have the `hosts`, and a `subnet` with which the call would go on.
+        It forms the ring if there is none. Without `subnet`, it raises NotReadyError if silent hosts own half of the
+        range or more, or if a host is silent while one runs release 0.6. Its `details` have the `hosts`, and a `subnet`
+        with which the call would go on.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.
-        :param subnet: Exactly this subnet, as a CIDR."""
+        :param subnet: Exactly this subnet, as a CIDR.
+        :param ipv6: Add a subnet of IPv6, as the pool `NAME.v6`."""
 
     def dns_names(
         self, text: str = "", address: str | Address | None = None, own: bool = False, limit: int = 0
@@ -796,11 +807,11 @@ class BlockingMethods:
         :param timeout: Maximum wait in seconds."""
 
     def remove_network(self, name: str) -> results.ChangedNetworkDict:
-        """Remove a network, with the pool of its name.
+        """Remove a network, with the pools that its creation has made.
 
-        It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a host is silent.
-        The error has the `leases` or the `hosts`, and `only_gateways` if only gateways of Docker are left. Their
-        release takes a moment.
+        It raises InUseError while anything but gateways of CNI is leased there, and NotReadyError if a silent host owns
+        a part of it. The error has the `leases` or the `hosts`, and `only_gateways` if only gateways of Docker are
+        left. Their release takes a moment.
 
         :param name: The name of the network."""
 

@@ -1,6 +1,6 @@
 """The health check and the hooks of a group of addresses, as its document contains them.
 
-All hosts share the document, so it only names commands. What a name runs is in each host's own configuration:
+All hosts share the document, so it only commands. What a name runs is in each host's own configuration:
 otherwise every member could run programs on all others.
 """
 

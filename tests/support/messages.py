@@ -238,6 +238,9 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         counts,
         digests,
         st.booleans(),
+        st.booleans(),
+        lease_ids,
+        st.booleans(),
     ),
     Grant: st.builds(Grant, counts, segments, some(extents(Rest, counts))),
     Denied: st.builds(Denied, counts, st.sampled_from(Denial), st.just("") | ids, segments, widths),
@@ -288,8 +291,10 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     FloorRaised: st.builds(FloorRaised, counts, digests),
     GuestWanted: st.builds(GuestWanted, counts, leases()),
     GuestAnswer: st.builds(GuestAnswer, counts, st.booleans()),
-    HoldersWanted: st.builds(HoldersWanted, counts, extents(Range), st.booleans()),
-    HoldersFound: st.builds(HoldersFound, counts, st.just(()) | st.tuples(leases()), digests),
+    HoldersWanted: st.builds(HoldersWanted, counts, extents(Range), st.booleans(), spans),
+    HoldersFound: st.builds(
+        HoldersFound, counts, st.just(()) | st.tuples(leases()), digests, spans, st.tuples(counts), st.booleans()
+    ),
     UsageQuery: st.builds(UsageQuery, counts),
     UsageFound: st.builds(UsageFound, counts, usages),
     AddressQuery: st.builds(AddressQuery, counts, widths, st.booleans()),

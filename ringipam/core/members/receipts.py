@@ -9,7 +9,7 @@ A host that does not know a kind of document stores it, but does not act on it. 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from functools import partial
 from typing import NamedTuple
 
@@ -34,6 +34,8 @@ class Unconfirmed(NamedTuple):
     """Another content is in effect there, as somebody has changed one of the documents at the same time."""
     different: tuple[str, ...] = ()
     """They have confirmed, but their other documents of this kind are not the same as here."""
+    unheard: tuple[str, ...] = ()
+    """The peers of `silent`, by id."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -62,14 +64,18 @@ class Receipts(Part):
     def messages(self) -> Messages:
         return {StoreDocuments: self._store, DocumentReceipt: self._questions.answered}
 
-    def collect(self, kind: str, names: Iterable[str], done: Callable[[Unconfirmed], None]) -> None:
+    def collect(
+        self, kind: str, names: Iterable[str], done: Callable[[Unconfirmed], None], *, without: Container[str] = ()
+    ) -> None:
         """Send these documents of one kind to all members, then call `done`, at the latest after `SILENT_MS`.
 
         Without names, it only finds out who could confirm. If no member can be reached, `done` is called at once.
+        The peers `without` are not asked, and count as silent.
         """
         versions = tuple(version for name in names for version in self.shared.documents.get(name, ())[:1])
         question = partial(StoreDocuments, kind=kind, versions=versions)
-        self._questions.ask(self.members.others(), question, SILENT_MS, partial(self._collected, kind, done))
+        asked = [peer for peer in self.members.others() if peer not in without]
+        self._questions.ask(asked, question, SILENT_MS, partial(self._collected, kind, done))
 
     def _store(self, sender: str, question: StoreDocuments) -> None:
         self.shared.learn(question.versions, sender)
@@ -86,7 +92,7 @@ class Receipts(Part):
 
         known = {peer: answer for peer, answer in asked.answers.items() if answer.is_known}
         # A member that has joined meanwhile was not asked.
-        silent = (peer for peer in self.members.others() if peer not in asked.answers)
+        silent = tuple(peer for peer in self.members.others() if peer not in asked.answers)
         own = self.shared.hash_of((kind,))
         done(
             Unconfirmed(
@@ -94,5 +100,6 @@ class Receipts(Part):
                 names(asked.answers.keys() - known.keys()),
                 names(peer for peer, answer in known.items() if not answer.in_effect),
                 names(peer for peer, answer in known.items() if answer.in_effect and answer.hash != own),
+                silent,
             )
         )

@@ -268,12 +268,12 @@ class Searches(Part):
         is_unaware = is_claim and not self.unleased.hosts_with(start)
         lasting = self.register.at(start) if is_claim else None
         adopted = lasting.lease if lasting and lasting.adopted_from else ""
+        knows_no_pool = not (self.pools.within(search.key.wanted) if exact else self.pools.of(start))
 
         def request(number: int) -> SpaceRequest:
             known = range_fingerprint(self.possession.ring, search.key.wanted, number)
-            return SpaceRequest(
-                number, start, end, search.want, exact, urgent, timeout_ms, known, is_named, is_unaware, adopted
-            )
+            added = is_named, is_unaware, adopted, knows_no_pool
+            return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known, *added)
 
         search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))
 

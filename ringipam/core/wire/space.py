@@ -45,6 +45,8 @@ class SpaceRequest(Body):
     """For a claim: the sender knows of no host that has the address as its own (safety.md S37)."""
     adopted: Added[LeaseId] = ""
     """For a claim: the number of the adopted lease that the sender has stored for the address (safety.md S46)."""
+    knows_no_pool: Added[bool] = False
+    """The sender knows no pool at `start`, or with `exact` in all of the range (safety.md S51)."""
 
 
 @message(10)

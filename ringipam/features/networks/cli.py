@@ -8,7 +8,17 @@ from argparse import ArgumentTypeError, Namespace
 from ringipam.errors import InUseError
 from ringipam.model.address import parse_subnet
 from ringipam.terminal import progress
-from ringipam.terminal.arguments import DAEMON, IF_NEEDED, Commands, add_command, add_group, argument, checked, client
+from ringipam.terminal.arguments import (
+    DAEMON,
+    IF_NEEDED,
+    Commands,
+    add_command,
+    add_group,
+    argument,
+    checked,
+    client,
+    flag,
+)
 from ringipam.terminal.output import print_answer, print_json, print_rows, print_table, warn
 
 CREATE = (
@@ -30,7 +40,8 @@ def add_commands(commands: Commands) -> None:
         _create,
         name,
         argument("--size", "LEN", "the prefix length of its subnet (20, or more in a small range)", type=_length),
-        argument("--subnet", "CIDR", "exactly this subnet, also while a host is silent", type=checked(parse_subnet)),
+        argument("--subnet", "CIDR", "exactly this subnet, whoever is silent", type=checked(parse_subnet)),
+        flag("--ipv6", "add a subnet of IPv6, as the pool NAME.v6"),
         *DAEMON,
         epilog=CREATE,
     )
@@ -50,7 +61,7 @@ def _create(options: Namespace) -> None:
     if not daemon.status()["cluster"]:
         daemon.prime()
     progress.waits_for("the other hosts")
-    done = daemon.create_network(options.name, options.size, options.subnet)
+    done = daemon.create_network(options.name, options.size, options.subnet, options.ipv6)
     network = done["network"]
     name = network["name"]
     subnets = " and ".join(network["subnets"])

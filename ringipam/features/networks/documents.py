@@ -2,23 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from hashlib import blake2b
 
 from ringipam.core.learning import check_has_learned, check_has_ring
 from ringipam.core.part import Part
 from ringipam.errors import FencedError
 from ringipam.features.networks.requests import NetworkReport
 from ringipam.model.address import Cidr
-from ringipam.model.networks import NETWORK, TAG, Network
+from ringipam.model.networks import NETWORK, Network
 from ringipam.model.plan import Plan, Pool
 
+IPV6 = ".v6"
+NAME_LENGTH_MAX = 63
 
-def pool_documents(name: str, subnet: Cidr) -> dict[str, str]:
-    return Plan({name: Pool(str(subnet), hosts=(TAG,))}).documents()
+
+def ipv6_pool(network: str) -> str:
+    """Return the name of a network's second pool. No network has a dot in its name, so no first pool has this one."""
+    if len(network) + len(IPV6) > NAME_LENGTH_MAX:
+        digest = blake2b(network.encode(), digest_size=4).hexdigest()
+        network = network[: NAME_LENGTH_MAX - len(IPV6) - len(digest)] + digest
+    return network + IPV6
 
 
-def table_documents(name: str, subnet: Cidr) -> dict[str, str]:
-    return Plan(tables={f"{NETWORK}/{name}": Network((str(subnet),))}).table_documents()
+def pool_documents(subnets: Mapping[str, Cidr], tag: str) -> dict[str, str]:
+    return Plan({name: Pool(str(subnet), hosts=(tag,)) for name, subnet in subnets.items()}).documents()
+
+
+def table_name(network: str) -> str:
+    return f"{NETWORK}/{network}"
+
+
+def table_documents(name: str, subnets: Sequence[Cidr]) -> dict[str, str]:
+    return Plan(tables={table_name(name): Network(tuple(map(str, subnets)))}).table_documents()
 
 
 def report(part: Part, name: str, subnets: Sequence[Cidr]) -> NetworkReport:

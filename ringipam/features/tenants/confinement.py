@@ -25,6 +25,7 @@ from ringipam.api.leases import (
     AllocateBlock,
     ClaimAddress,
     Copied,
+    FindFamilies,
     Leased,
     LeaseList,
     Leases,
@@ -162,6 +163,9 @@ class TenantAsker:
                 return _without_hosts(await self._ask(self._claim(verb)))
             case AllocateAll():
                 return await self._allocate_all(verb)
+            case FindFamilies():
+                self._tenant.check_pool(verb.pool)
+                return await self._ask(verb)
             case Release():
                 return await self._release(verb)
             case Leases():

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from ringipam.api.host import LookAround
 from ringipam.core.peer import Peer
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine, ServeDhcp
+from ringipam.features.networks.requests import CreateNetwork
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:
@@ -23,8 +24,10 @@ FIXED_MS: dict[type, int] = {
     PutMachine: 10_000,
     AssociateMachine: 10_000,
     RemoveMachine: 10_000,
+    CreateNetwork: 30_000,
 }
-"""How long requests without a timeout may wait: the first two for changes, the others for DHCP servers."""
+"""How long requests without a timeout may wait: the first two for changes, the next for DHCP servers, and a
+network for hosts that are silent or still learn the ring."""
 
 
 class EveryRequestAnswered(Checker):

@@ -62,8 +62,11 @@ class NobodyWasToldTwice(Checker):
                     del self._told[address]
         elif isinstance(verb, Leases) and verb.id is None:
             asked = self._members(request.host) if verb.cluster else {request.host}
+            is_wanted = verb.where.predicate()
             self._expected[request.number] = [
-                (address, told) for address, told in self._told.items() if told.host in asked
+                (address, told)
+                for address, told in self._told.items()
+                if told.host in asked and is_wanted(self._leases[told.lease])
             ]
 
     def _members(self, host: str) -> set[str]:

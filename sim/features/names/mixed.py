@@ -23,8 +23,8 @@ from ringipam.model.address import address_text
 from ringipam.model.plan import Pool
 from sim.actors.workload import BRIDGE
 from sim.checkers.base import Checker
+from sim.features.commands import send
 from sim.features.feature import Feature
-from sim.features.names.commands import send
 
 if TYPE_CHECKING:
     from ringipam.api.request import Verb

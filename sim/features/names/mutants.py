@@ -77,7 +77,7 @@ TESTED = (
         RULE,
         "unknown-members-hold-no-names",
         "A set is deleted although another host knows a further member.",
-        Edit(Surveys._surveyed, "(*asked.silent, *differing)", "asked.silent"),
+        Edit(Surveys._surveyed, "(*silent, *differing)", "silent"),
     ),
     caught_by_tests(
         RULE,

@@ -97,7 +97,7 @@ MUTANTS = (
         "S16",
         "A restarted donor does not know which requests it has granted.",
         ("SpaceIsGrantedOnce",),
-        (Edit(Peer.__init__, "Donor(state, links, stored)", "Donor(state, links, type(stored)())"),),
+        (Edit(Peer.__init__, "Donor(state, links, stored,", "Donor(state, links, type(stored)(),"),),
         shown=Shown(68, seconds=30, hosts=3, faults="stale-copies,rolling-restart"),
         standard=False,
     ),

@@ -14,7 +14,7 @@ from ringipam.errors import RingIpamError
 from ringipam.features.names.pattern import parse_pattern
 from ringipam.features.names.requests import AddNames, ClaimName, LeaseName, RemoveNames, ShowLeasedNames
 from ringipam.model.plan import read_plan
-from sim.features.names.commands import send
+from sim.features.commands import send
 from sim.world.cluster import World
 
 WEB = "web-[0-9]{3}"

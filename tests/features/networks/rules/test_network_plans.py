@@ -6,15 +6,16 @@ import tomllib
 from dataclasses import replace
 
 import pytest
+from network_worlds import create, plan, ring
 from support.holders import leased
 from support.verbs import answer, refusal, until
 
-from ringipam.api.cluster import Apply, Prime, ShowPlan
+from ringipam.api.cluster import Apply
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.api.views import ShowStatus
 from ringipam.core.wire.members import Tunnel
-from ringipam.errors import InUseError, NotReadyError, OutOfRangeError, RequestError
+from ringipam.errors import InUseError, OutOfRangeError, RequestError
 from ringipam.features.networks.requests import (
     CreateNetwork,
     DeleteNetwork,
@@ -23,34 +24,10 @@ from ringipam.features.networks.requests import (
     check_network_name,
 )
 from ringipam.features.routes.requests import TellTunnel
-from ringipam.model.address import Cidr, enclosing, parse_address, parse_cidr
+from ringipam.model.address import enclosing, parse_address, parse_cidr
 from ringipam.model.lease import ROLE, VIA, gateway_id
 from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan, read_plan
-from sim.world.cluster import World
-
-RANGE = "10.32.0.0/16"
-
-
-def ring(seed: int = 1, *, without_filter: str = "", checked: bool = True, **settings) -> World:
-    """Three hosts that filter, apart from the host `without_filter`."""
-    world = World(seed, address_range=RANGE, start=False, checked=checked)
-    for name, host in world.hosts.items():
-        host.settings = replace(host.settings, tags=() if name == without_filter else (TAG,), **settings)
-        host.start()
-    answer(world, "h1", Prime(10_000))
-    world.run_for(5_000)
-    return world
-
-
-def create(world: World, name: str, **options) -> Cidr:
-    found = answer(world, "h1", CreateNetwork(name, **options))
-    return parse_cidr(found["network"]["subnets"][0])
-
-
-def plan(world: World, host: str = "h1") -> dict:
-    world.run_for(3_000)
-    return answer(world, host, ShowPlan())["plan"]
 
 
 def test_a_network_is_a_tagged_pool_and_a_table_and_can_be_created_again() -> None:
@@ -98,20 +75,6 @@ def test_hosts_that_create_at_once_agree_on_one_name_and_keep_two_names_apart(se
     shown = plan(world, "h3")
     assert {pool["cidr"] for pool in shown["pool"].values()} == set(subnets)
     assert not answer(world, "h3", ShowStatus())["warnings"]
-
-
-def test_a_silent_host_is_named_and_a_subnet_goes_on_without_it() -> None:
-    world = ring()
-    world.crash("h3")
-
-    error = refusal(world, "h1", CreateNetwork("red"), NotReadyError)
-    assert "no answer from h3" in error.message
-    assert plan(world) == {}
-
-    subnet = parse_cidr(error.details["subnet"])
-    assert error.message.endswith(f'subnet="{subnet}" in a program, or --subnet {subnet}')
-    assert error.details["hosts"] == ["h3"]
-    assert "h3" in answer(world, "h1", CreateNetwork("red", subnet=subnet))["warnings"][0]
 
 
 def test_a_host_without_a_filter_is_left_out_and_a_lost_pool_is_restored() -> None:

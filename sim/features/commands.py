@@ -45,6 +45,6 @@ def send(world: World, host: str, verb: Verb, then: Callable[[Any], None]) -> No
             steps.close()
             then(None)
         else:
-            go_on(request.answer)
+            go_on(request.typed_answer)
 
     go_on(None)

@@ -1,0 +1,155 @@
+"""Knows which members have missed a change, until each of them has caught up (safety.md S51).
+
+A network can be made or removed while a member is silent. That member would give the network's addresses to any
+container, and its filter lets every container through. So the change comes with a note, `unaware/NAME`:
+
+    the writer lists the member ──▶ the member has the change ──▶ the member strikes itself off, and the last one
+                                                                  deletes the note
+
+While it is listed, a member is granted nothing, and the filters of the other hosts keep it out of that network. Two
+members can strike themselves off at the same time. So the versions of a note are merged, and none wins.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from itertools import islice
+
+from msgspec import DecodeError, Struct, json
+from msgspec.structs import replace
+
+from ringipam.core.members.greetings import is_oldest
+from ringipam.core.members.kinds import UNAWARE
+from ringipam.core.part import Part
+from ringipam.core.state import State
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX
+
+FILTER_MS = 1_000
+"""How long a member stays listed after it has the change. Its daemon writes the filter meanwhile."""
+DEPARTED_MS = 10_000
+"""How often a host looks for notes that list only departed members."""
+CHANGED_MAX = 1_000
+LIST_LENGTH_MAX = DOCUMENT_LENGTH_MAX - 400
+"""Leaves room for the other fields of a note."""
+
+
+class Note(Struct, frozen=True):
+    serial: int
+    """Grows with each change that the note is about. Of two versions, the higher serial says what the peers lack."""
+    document: str
+    writer: str
+    number: int
+    """With `document` and `writer`, the version that the peers lack."""
+    peers: tuple[str, ...]
+
+
+def can_be_listed(peers: Iterable[str]) -> bool:
+    return len(json.encode(list(peers))) <= LIST_LENGTH_MAX
+
+
+class Unaware(Part):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._notes: dict[str, Note] = {}
+        self._names: dict[str, set[str]] = {}
+        """Peer → the names of the notes that list it."""
+        self._ready: set[str] = set()
+        """The notes whose change this host had at its last look."""
+        self._ready_ms = 0
+        """When its daemon has had the time for them."""
+        self._looking = self.timers.new(self._look)
+        self._sweeping = self.timers.new(self._sweep, DEPARTED_MS, slows=True)
+        self.shared.follow(UNAWARE, self._read)
+
+    def missed_by(self, peer: str) -> Collection[str]:
+        """The names of the notes that list a peer. Release 0.6 would never strike itself off, so it does not count."""
+        names = self._names.get(peer, ())
+        member = self.members.get(peer) if names else None
+        return () if member is not None and is_oldest(member.release) else names
+
+    def note(self, name: str, document: str, peers: Iterable[str]) -> None:
+        """Note that these peers, and those listed already, may lack the version of a document that is in effect.
+
+        Raises RequestError if there is no room for another document.
+        """
+        known = self._notes.get(name)
+        listed = {*peers, *(known.peers if known else ())}
+        staying = sorted(peer for peer in listed if not self.members.gone(peer))
+        while not can_be_listed(staying):
+            staying.pop()
+        if staying:
+            version = self.shared.documents[document][0]
+            note = Note(known.serial + 1 if known else 1, document, version.writer, version.number, tuple(staying))
+            self.shared.change({UNAWARE + name: _text(note)})
+
+    def _read(self, document: str) -> None:
+        name = document.removeprefix(UNAWARE)
+        if (former := self._notes.pop(name, None)) is not None:
+            self._ready.discard(name)
+            for peer in former.peers:
+                self._names[peer].discard(name)
+                if not self._names[peer]:
+                    del self._names[peer]
+        if (note := _merged(self.shared.rivals(document))) is not None:
+            self._notes[name] = note
+            for peer in note.peers:
+                self._names.setdefault(peer, set()).add(name)
+            self.enter()
+
+    def enter(self) -> None:
+        if self.me in self._names:
+            self._looking.within()
+        if self._notes:
+            self._sweeping.within(DEPARTED_MS)
+
+    # ── the end of a note ────────────────────────────────────────────────────────────────────────
+
+    def _look(self) -> None:
+        """Strike this host off the notes whose change it has had for `FILTER_MS`."""
+        if self.history.fenced:
+            return
+        if self.effects.now >= self._ready_ms and not self.history.on_hold:
+            names = sorted(self._ready)[:CHANGED_MAX]
+            self.shared.change({UNAWARE + name: self._without_this_host(self._notes[name]) for name in names})
+            self._ready = {name for name in self._names.get(self.me, ()) if self._has(self._notes[name])}
+            self._ready_ms = self.effects.now + FILTER_MS
+        if self.me in self._names:
+            self._looking.after(max(self._ready_ms - self.effects.now, 0) or FILTER_MS)
+
+    def _has(self, note: Note) -> bool:
+        """Whether this host has the version, or one that replaces it. It has had all versions up to its floor."""
+        if note.number <= self.shared.floor.number:
+            return True
+        return any(
+            seen.writer == note.writer and seen.number >= note.number for seen in self.shared.seen(note.document)
+        )
+
+    def _without_this_host(self, note: Note) -> str:
+        peers = [peer for peer in note.peers if peer != self.me and not self.members.gone(peer)]
+        while not can_be_listed(peers):  # several versions can list more than one has room for
+            peers.pop()
+        return _text(replace(note, peers=tuple(peers))) if peers else ""
+
+    def _sweep(self) -> None:
+        """Delete the notes that list nobody, or only departed members. One host is enough for that."""
+        if not self._notes:
+            self._sweeping.stop()
+        elif not self.history.on_hold and self.me == min((self.me, *self.members.in_reach())):
+            ended = (name for name, note in self._notes.items() if all(map(self.members.gone, note.peers)))
+            self.shared.change({UNAWARE + name: "" for name in islice(ended, CHANGED_MAX)})
+
+
+def _merged(contents: Iterable[str]) -> Note | None:
+    """A peer is listed if, for some change, all versions list it. Returns None if the note is deleted."""
+    listed: dict[Note, set[str]] = {}
+    for content in contents:
+        with suppress(DecodeError):
+            version = json.decode(content, type=Note)
+            listed.setdefault(replace(version, peers=()), {*version.peers}).intersection_update(version.peers)
+    peers = tuple(sorted(set().union(*listed.values())))
+    return replace(max(listed, key=lambda change: change.serial), peers=peers) if listed else None
+
+
+def _text(note: Note) -> str:
+    return json.encode(note).decode()

@@ -1,0 +1,107 @@
+"""Deletes a network whose caller has found it empty on the hosts that answer (`RemoveNetwork`).
+
+A silent host can have a container only at an address that it owns. So it does not matter if the hosts that answer
+possess all of the network. While a member runs release 0.6, all hosts must answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from ringipam.core.learning import OnceLearned
+from ringipam.core.leases.surveys import Survey
+from ringipam.core.members.greetings import is_oldest
+from ringipam.core.members.kinds import UNAWARE
+from ringipam.core.part import Part, Verbs
+from ringipam.core.peer import Peer
+from ringipam.core.plan.networks import CurrentNetworks
+from ringipam.core.waiting import Waiting
+from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
+from ringipam.features.networks.documents import check_may_change, ipv6_pool, report, table_name
+from ringipam.features.networks.requests import ChangedNetworkReport, DeleteNetwork, FindNetwork, NetworkReport
+from ringipam.model.address import Cidr
+from ringipam.model.lease import is_cni_gateway
+from ringipam.model.names import names_text
+from ringipam.model.networks import DOCUMENTS
+from ringipam.model.plan import ABOUT, POOL_PREFIX, table_prefixes
+
+
+class Removing(Part):
+    def __init__(self, peer: Peer, networks: CurrentNetworks) -> None:
+        super().__init__(peer.state)
+        self._networks = networks
+        self._surveys = peer.surveys
+        self._unaware = peer.unaware
+        self._find_once_learned = OnceLearned(peer.state, self._find)
+        self._waiting: Waiting[DeleteNetwork] = Waiting(peer.state)
+
+    def verbs(self) -> Verbs:
+        return {FindNetwork: self._find_once_learned, DeleteNetwork: self._delete}
+
+    def _find(self, request: int, verb: FindNetwork) -> None:
+        self.effects.reply(request, report(self, verb.name, self._subnets(verb.name)))
+
+    def _subnets(self, name: str) -> Sequence[Cidr]:
+        check_may_change(self)
+        known = self._networks(self.shared).subnets
+        if name not in known:
+            if name in self.pools.all:
+                raise NotFoundError(f"{name} is a pool, not a network: `ringipam apply` removes pools")
+            text = f"there is no network {name}: see `ringipam network list`"
+            raise NotFoundError(text, already_done=self.knows_documents())
+        return known[name]
+
+    def _delete(self, request: int, verb: DeleteNetwork) -> None:
+        subnets = self._subnets(verb.name)
+        if not verb.silent:
+            self.effects.reply(request, self._deleted(verb.name, frozenset()))
+            return
+        if any(is_oldest(member.release) for member in self.members.all() if not member.standing.gone):
+            raise _refusal(verb)
+        self._waiting.add(request, verb)
+        self._survey(request, subnets, frozenset())
+
+    def _survey(self, request: int, left: Sequence[Cidr], silent: frozenset[str]) -> None:
+        self._surveys.ask(left[0].range, partial(self._surveyed, request, left[1:]), with_blocks=True, without=silent)
+
+    def _surveyed(self, request: int, left: Sequence[Cidr], found: Survey) -> None:
+        if (verb := self._waiting.open.get(request)) is None:
+            return  # the caller has gone
+        if not (found.is_covered and all(map(is_cni_gateway, found.leases))):
+            self._waiting.answer(request, _refusal(verb))
+        elif left:
+            self._survey(request, left, found.silent)
+        else:
+            try:
+                self._waiting.answer(request, self._deleted(verb.name, found.silent))
+            except RingIpamError as error:  # another host has removed it meanwhile
+                self._waiting.answer(request, error)
+
+    def _deleted(self, name: str, silent: frozenset[str]) -> ChangedNetworkReport:
+        network = report(self, name, self._subnets(name))
+        documents = [table_name(name)]
+        for pool in self._own_pools(network):
+            documents += [POOL_PREFIX + pool, ABOUT + POOL_PREFIX + pool]
+        if silent:
+            self.shared.check_room([UNAWARE + name])
+        self.shared.change({document: "" for document in documents if document in self.shared.contents})
+        self._unaware.note(name, table_name(name), silent)
+        kept = [pool for pool in network.pools if pool in self.pools.all]
+        warnings = [f"the pool {pool} stays, and its containers are no longer kept apart" for pool in kept]
+        return ChangedNetworkReport(network, changed=True, warnings=warnings)
+
+    def _own_pools(self, network: NetworkReport) -> list[str]:
+        """The pools that a creation would have made, unless a tenant or a namespace names them."""
+        kinds = (kind for kind in table_prefixes() if kind not in DOCUMENTS)
+        tables = [text for kind in kinds for name, text in self.shared.live(kind).items() if name.startswith(kind)]
+        made = (pool for pool in network.pools if pool in (network.name, ipv6_pool(network.name)))
+        return [pool for pool in made if not any(f'"{pool}"' in text for text in tables)]
+
+
+def _refusal(verb: DeleteNetwork) -> NotReadyError:
+    return NotReadyError(
+        f"{names_text(verb.silent)} did not answer, and may have containers in {verb.name}: start it, or remove it with"
+        " `ringipam remove-peer`",
+        hosts=list(verb.silent),
+    )

@@ -1,0 +1,164 @@
+"""The command `networks`: programs on all hosts make, use and remove networks, while hosts are cut off, crash and join.
+
+The names are few, so that both sides of a partition want the same ones. Hosts also claim addresses of the networks
+that they may not know.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from ringipam.api.cluster import Prime
+from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
+from ringipam.errors import NotReadyError
+from ringipam.features.networks.requests import CreateNetwork, RemoveNetwork
+from ringipam.model.address import Cidr, parse_subnet
+from ringipam.model.networks import TAG
+from sim.checkers.base import Violation
+from sim.checkers.leases.twice import NoAddressLeasedTwice
+from sim.checkers.ownership.inside import LeasesInsidePossession
+from sim.checkers.ownership.possession import NoAddressPossessedTwice
+from sim.features.campaign import make_command
+from sim.features.commands import send
+from sim.features.networks.checker import NewNetworksAreApart
+from sim.runs.plan import Plan, Result
+from sim.world.cluster import World
+
+RANGE = "10.32.0.0/16"
+HOSTS, NEWCOMERS = 5, 2
+NAME_MS = 6_000
+"""All hosts want the same name for this time."""
+FAULTY_MS, HEALING_MS, TIMEOUT_MS = 60_000, 60_000, 6_000
+MADE, MADE_ALONE, REFUSED = "a network is made", "a network is made without a host", "no network is made"
+USED, REMOVED = "a container starts in a network", "a network is removed"
+SITUATIONS = MADE, MADE_ALONE, REFUSED, USED, REMOVED
+
+
+class _Platform:
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._rng = world.stream("networks")
+        self._until_ms = world.loop.now + FAULTY_MS
+        self._subnets: dict[str, Cidr] = {}
+        self._closed: set[str] = set()
+        """A platform starts no container in a network that it removes (assumption 5 of safety.md)."""
+        self._count = 0
+        self._is_whole = True
+        for act, longest_ms in (self._create, 2_500), (self._use, 400), (self._remove, 12_000), (self._strike, 14_000):
+            self._repeat(act, longest_ms)
+
+    def _repeat(self, act: Callable[[str], None], longest_ms: int) -> None:
+        if self._world.loop.now < self._until_ms:
+            if hosts := [name for name, host in self._world.hosts.items() if host.up]:
+                act(self._rng.pick(hosts))
+            self._world.loop.after(self._rng.between(longest_ms // 4, longest_ms), self._repeat, act, longest_ms)
+
+    def _create(self, host: str) -> None:
+        name = f"n{self._world.elapsed_ms // NAME_MS}"
+        if name not in self._closed:
+            send(self._world, host, CreateNetwork(name, size=24), partial(self._created, name))
+
+    def _created(self, name: str, answer: Any) -> None:
+        if isinstance(answer, NotReadyError):
+            self._world.mark(REFUSED)
+        elif isinstance(answer, dict) and answer["changed"]:
+            self._subnets[name] = parse_subnet(answer["network"]["subnets"][0])
+            self._world.mark(MADE if self._is_whole else MADE_ALONE)
+
+    def _use(self, host: str) -> None:
+        self._count += 1
+        holder, rng = f"c{self._count}", self._rng
+        names = [name for name in self._subnets if name not in self._closed][-3:]
+        if not names or rng.chance(200):
+            name = f"n{self._world.elapsed_ms // NAME_MS}"
+            send(self._world, host, Allocate(holder, None, TIMEOUT_MS, pool=name), partial(self._used, host))
+        elif rng.chance(500):
+            send(self._world, host, Allocate(holder, None, TIMEOUT_MS, pool=rng.pick(names)), partial(self._used, host))
+        else:
+            subnet = self._subnets[rng.pick(names)]
+            claim = ClaimAddress(holder, subnet.start + rng.between(1, 250), subnet.prefix_len, 3 * TIMEOUT_MS)
+            send(self._world, host, claim, partial(self._used, host))
+
+    def _used(self, host: str, answer: Any) -> None:
+        if isinstance(answer, Leased):
+            self._world.mark(USED)
+            release = Release(answer.lease.id, lease=answer.lease.lease)
+            self._world.loop.after(self._rng.between(500, 3_000), self._release, host, release)
+
+    def _release(self, host: str, release: Release) -> None:
+        if self._world.hosts[host].up:
+            self._world.ask(host, release)
+
+    def _remove(self, host: str) -> None:
+        """Only old networks, for which no request waits any more."""
+        old = [name for name in list(self._subnets)[:-5] if name not in self._closed]
+        if old:
+            self._closed.add(old[0])
+            self._world.loop.after(3 * TIMEOUT_MS, self._remove_now, host, old[0])
+
+    def _remove_now(self, host: str, name: str) -> None:
+        if self._world.hosts[host].up:
+            send(self._world, host, RemoveNetwork(name), self._removed)
+
+    def _removed(self, answer: Any) -> None:
+        if isinstance(answer, dict):
+            self._world.mark(REMOVED)
+
+    def _strike(self, host: str) -> None:
+        """End the last fault, and begin a crash or a partition. A newcomer may join either side."""
+        world, rng = self._world, self._rng
+        world.network.mend_all()
+        for name in world.hosts:
+            world.restart(name)
+        self._is_whole = rng.chance(250)
+        if self._is_whole:
+            return
+        if rng.chance(300):
+            world.crash(host)
+            return
+        side = {host, rng.pick(sorted(world.hosts)), rng.pick(sorted(world.hosts))}
+        if len(world.hosts) < HOSTS + NEWCOMERS and rng.chance(500):
+            name = f"h{len(world.hosts) + 1}"
+            world.add_host(name, "observer", [host])
+            _start(world, name)
+            side.add(name)
+        for name in sorted(side):
+            for other in sorted(world.hosts.keys() - side):
+                world.cut(name, other)
+
+
+def _start(world: World, name: str) -> None:
+    host = world.hosts[name]
+    host.settings = replace(host.settings, tags=(TAG,))
+    host.start()
+
+
+def run(seed: int) -> Result:
+    world = World(seed, HOSTS, RANGE, f"consensus={HOSTS}", start=False, codec=True, checked=False)
+    checker = NewNetworksAreApart(world)
+    world.watch(checker)
+    for kind in NoAddressPossessedTwice, NoAddressLeasedTwice, LeasesInsidePossession:
+        world.watch(kind(world))
+    for name in world.hosts:
+        _start(world, name)
+    world.ask("h1", Prime(10_000))
+    failure = None
+    try:
+        world.run_for(5_000)
+        _Platform(world)
+        world.run_for(FAULTY_MS)
+        world.heal()
+        world.run_for(HEALING_MS)
+        checker.finished()
+    except Violation as violation:
+        failure = str(violation)
+    return Result(Plan(seed), "", 0, 0, 0, 0, failure, marks=world.marks)
+
+
+def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser("networks", help="networks are made, used and removed while hosts are silent")
+    make_command(parser, run, SITUATIONS)

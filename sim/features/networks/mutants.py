@@ -1,0 +1,101 @@
+"""Mutants of the rules for networks beside silent hosts. Unit tests catch them (`sim mutants --check`)."""
+
+from __future__ import annotations
+
+from ringipam.core.leases.surveys import Surveys
+from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.members.unaware import Unaware
+from ringipam.core.ownership.donor import Donor
+from ringipam.features.networks.creating import Creating
+from ringipam.features.networks.removing import Removing
+from ringipam.features.networks.rules import NetworkTables
+from sim.mutants.mutant import Edit, caught_by_tests
+
+TESTED = (
+    caught_by_tests(
+        "S50",
+        "both-sides-make-networks",
+        "Hosts that own little of the range make a network without the others.",
+        Edit(Surveys.is_majority, "<= whole.size:", "< 0:"),
+        Edit(Surveys._own_most, "> whole.size", "> 0"),
+    ),
+    caught_by_tests(
+        "S50",
+        "majority-by-an-old-ring",
+        "The creator's ring alone says who owns most of the range.",
+        Edit(Surveys._own_most, "min(share, owners.get(peer, 0))", "owners.get(peer, 0)"),
+    ),
+    caught_by_tests(
+        "S50",
+        "silent-owners-do-not-matter",
+        "A subnet counts as empty although a silent host owns a part of it.",
+        Edit(Surveys._surveyed, "is_covered = not difference(", "is_covered = True or difference("),
+    ),
+    caught_by_tests(
+        "S50",
+        "begun-network-is-taken-over",
+        "A host makes a network that a silent host has begun, and may have finished.",
+        Edit(Creating._silent_writers, "version.writer in search.silent", "False"),
+    ),
+    caught_by_tests(
+        "S50",
+        "new-pool-is-open",
+        "The pool of a new network issues addresses before the network exists.",
+        Edit(Creating._write_pools, "pool_documents(search.subnets, NEW)", "pool_documents(search.subnets, TAG)"),
+        Edit(Creating._has_its_pools, "pool_documents(search.subnets, NEW)", "pool_documents(search.subnets, TAG)"),
+    ),
+    caught_by_tests(
+        "S50",
+        "pool-travels-without-its-network",
+        "A returning host gets the pool of a network before its table.",
+        Edit(SharedDocuments.plan_within, "startswith(WITH_PLAN)", "startswith(PLAN)"),
+    ),
+    caught_by_tests(
+        "S50",
+        "network-is-made-without-an-old-host",
+        "A network is made while a host of the release before is silent.",
+        Edit(Creating._asked, "any(is_oldest(member.release) for member in silent)", "False"),
+    ),
+    caught_by_tests(
+        "S50",
+        "network-is-removed-beside-an-old-host",
+        "A network is removed without a silent host of the release before.",
+        Edit(Removing._delete, "is_oldest(member.release)", "False"),
+    ),
+    caught_by_tests(
+        "S51",
+        "silent-hosts-are-not-noted",
+        "Nobody notes the hosts that have missed a network.",
+        Edit(Unaware.note, "if staying:", "if False:"),
+    ),
+    caught_by_tests(
+        "S51",
+        "late-silence-is-not-noted",
+        "A host that has answered the survey counts as having the network.",
+        Edit(Creating._opened, "self._note_silent(search, late)", "pass"),
+    ),
+    caught_by_tests(
+        "S51",
+        "unaware-host-strikes-itself-off",
+        "A host leaves the note before it has the network.",
+        Edit(Unaware._look, " if self._has(self._notes[name])", ""),
+    ),
+    caught_by_tests(
+        "S51",
+        "unaware-host-is-granted",
+        "A host that has missed a network gets addresses of it.",
+        Edit(Donor.eligible, " and not self._unaware.missed_by(peer)", ""),
+    ),
+    caught_by_tests(
+        "S51",
+        "unknown-network-is-granted",
+        "A host gets addresses of a network of which it knows no pool.",
+        Edit(Donor._is_for_unknown_network, "if not request.knows_no_pool:", "if True:"),
+    ),
+    caught_by_tests(
+        "S51",
+        "unaware-host-is-let-in",
+        "The filter lets in a host whose own filter lacks the network.",
+        Edit(NetworkTables._missed_by, "member.peer != self.me", "False"),
+    ),
+)

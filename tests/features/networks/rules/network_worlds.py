@@ -1,0 +1,49 @@
+"""Simulated hosts that can keep networks apart."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from support.verbs import answer
+
+from ringipam.api.cluster import Prime, ShowPlan
+from ringipam.features.networks.requests import CreateNetwork
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.networks import TAG
+from sim.world.cluster import World
+
+RANGE = "10.32.0.0/16"
+
+
+def ring(
+    seed: int = 1,
+    *,
+    hosts: int = 3,
+    ranges: str | Sequence[str] = RANGE,
+    without_filter: str = "",
+    checked: bool = True,
+    **settings,
+) -> World:
+    """Hosts that filter, apart from the host `without_filter`."""
+    world = World(seed, hosts, ranges, f"consensus={hosts}", start=False, checked=checked)
+    for name, host in world.hosts.items():
+        host.settings = replace(host.settings, tags=() if name == without_filter else (TAG,), **settings)
+        host.start()
+    answer(world, "h1", Prime(10_000))
+    world.run_for(5_000)
+    return world
+
+
+def create(world: World, name: str, host: str = "h1", **options) -> Cidr:
+    found = answer(world, host, CreateNetwork(name, **options))
+    return parse_cidr(found["network"]["subnets"][0])
+
+
+def plan(world: World, host: str = "h1") -> dict:
+    world.run_for(3_000)
+    return answer(world, host, ShowPlan())["plan"]
+
+
+def owners(world: World, subnet: Cidr, host: str = "h1") -> set[str]:
+    return {peer.partition(".")[0] for peer in world.hosts[host].peer.ring.owners(*subnet.issuable)}

@@ -1,0 +1,292 @@
+"""Networks are made, used and removed while hosts are silent (safety.md S50, S51)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from network_worlds import RANGE, create, owners, plan, ring
+from support.holders import leased
+from support.verbs import accepted, answer, refusal, refused, submit, until, warnings
+from support.worlds import with_old_host
+
+from ringipam.api.cluster import Leave, Prime, RemovePeers
+from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
+from ringipam.core.members.kinds import UNAWARE
+from ringipam.errors import NotReadyError, OutOfRangeError, RequestTimeoutError
+from ringipam.features.networks.requests import CreateNetwork, FindFilter, RemoveNetwork
+from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.networks import TAG
+from sim.features.commands import send
+from sim.features.networks.daemon import SITUATIONS, run
+from sim.mutants import applied
+from sim.world.cluster import World
+
+
+def removal(world: World, host: str, name: str):
+    found = []
+    send(world, host, RemoveNetwork(name), found.append)
+    until(world, lambda: found, 30_000)
+    return found[0]
+
+
+def missed(world: World, host: str) -> dict[str, tuple]:
+    """The subnets out of which a host's filter keeps other hosts."""
+    hosts = answer(world, host, FindFilter()).hosts
+    return {other.address.partition(":")[0]: other.missed for other in hosts if other.missed}
+
+
+def documents(world: World, host: str):
+    return world.hosts[host].peer.shared.contents
+
+
+def split(world: World, *side: str) -> None:
+    world.mark("fault split")
+    for host in side:
+        for other in world.hosts.keys() - {*side}:
+            world.cut(host, other)
+
+
+def without_h3() -> tuple[World, Cidr]:
+    world = ring()
+    split(world, "h3")
+    world.run_for(20_000)
+    return world, create(world, "red", size=24)
+
+
+def withhold_documents(world: World, host: str, monkeypatch: pytest.MonkeyPatch, kinds: tuple[str, ...]) -> None:
+    """The host is linked, but these documents do not arrive."""
+    shared = world.hosts[host].peer.shared
+    learn = shared.learn
+
+    def learn_others(versions, *rest) -> None:
+        learn([version for version in versions if not version.name.startswith(kinds)], *rest)
+
+    monkeypatch.setattr(shared, "learn", learn_others)
+
+
+def test_a_seed_with_partitions_crashes_and_newcomers_passes_the_checker() -> None:
+    result = run(0)
+
+    assert result.violation is None
+    assert result.marks.keys() >= set(SITUATIONS)
+
+
+def test_the_checker_sees_a_host_that_is_let_in_without_the_network() -> None:
+    with applied("silent-hosts-are-not-noted"):
+        assert run(0).checker == "NewNetworksAreApart"
+
+
+def test_networks_are_made_used_and_removed_while_a_host_is_dead() -> None:
+    world = ring(hosts=5)
+    world.crash("h5")
+
+    for number in range(6):
+        made = answer(world, "h1", CreateNetwork(f"n{number}", size=22))
+        subnet = parse_cidr(made["network"]["subnets"][0])
+        assert not made["warnings"]
+        assert "h5" not in owners(world, subnet)
+    assert leased(answer(world, "h2", Allocate("db", None, 5_000, pool="n5"))).at in subnet.range
+    assert accepted(removal(world, "h3", "n0"))["changed"]
+
+    world.restart("h5")
+    assert plan(world, "h5")["network"].keys() == {f"n{number}" for number in range(1, 6)}
+    assert not warnings(world, "h5")
+
+
+def test_the_first_network_of_a_young_cluster_waits_for_no_recovery() -> None:
+    world = World(address_range=RANGE, copies=2, start=False)
+    for host in world.hosts.values():
+        host.settings = replace(host.settings, tags=(TAG,))
+        host.start()
+    answer(world, "h1", Prime(10_000))
+    began_ms = world.elapsed_ms
+
+    create(world, "red")
+
+    assert world.elapsed_ms < began_ms + 3_000
+
+
+def test_with_half_of_the_range_silent_the_error_says_what_to_do_and_a_subnet_goes_on() -> None:
+    world = ring(hosts=2)
+    world.crash("h2")
+
+    error = refusal(world, "h1", CreateNetwork("red"), NotReadyError, "own at most half of the range")
+    assert "no answer from h2 (start it, or remove it with `ringipam remove-peer`)" in error.message
+    assert plan(world) == {}
+
+    subnet = parse_cidr(error.details["subnet"])
+    assert error.message.endswith(f'subnet="{subnet}" in a program, or --subnet {subnet}')
+    assert error.details["hosts"] == ["h2"]
+    assert "h2" in answer(world, "h1", CreateNetwork("red", subnet=subnet))["warnings"][0]
+
+
+def test_of_two_sides_only_the_one_with_most_of_the_range_makes_a_network() -> None:
+    world = ring(hosts=5)
+    split(world, "h1", "h2")
+
+    subnet = create(world, "red", "h3")
+    refusal(world, "h1", CreateNetwork("red"), NotReadyError, "own at most half of the range")
+
+    world.network.mend_all()
+    world.run_for(30_000)
+    assert create(world, "red") == subnet
+    assert not warnings(world, "h1")
+
+
+def test_a_grant_to_the_other_side_counts_although_the_creator_has_not_heard_of_it(monkeypatch) -> None:
+    world = ring(hosts=4, checked=False)  # h1 is deaf to the ring
+    answer(world, "h1", ClaimAddress("mine", parse_cidr("10.32.255.0/24").start, 16, 5_000))
+    world.run_for(3_000)
+    monkeypatch.setattr(world.hosts["h1"].peer.state.possession, "join", lambda *_, **__: None)
+    answer(world, "h3", AllocateBlock("theirs", 24, parse_cidr("10.32.100.0/24"), 5_000))
+    split(world, "h1", "h2")
+
+    refusal(world, "h1", CreateNetwork("red", size=24), NotReadyError, "may have leases there")
+
+
+def test_a_name_that_a_silent_host_has_begun_is_left_to_it() -> None:
+    world = ring()
+    begun = world.ask("h3", CreateNetwork("red", size=24))
+    until(world, lambda: "network/red" in documents(world, "h3"), 5_000)
+    split(world, "h3")
+    world.run_for(20_000)
+    assert "network/red" not in documents(world, "h1")
+
+    refusal(world, "h1", CreateNetwork("red", size=25), NotReadyError, "h3 has begun to make it")
+
+    world.network.mend_all()
+    world.run_for(30_000)
+    assert plan(world)["network"]["red"]["subnets"] == accepted(begun.answer)["network"]["subnets"]
+
+
+def test_a_host_that_has_missed_the_table_is_shut_out_too() -> None:
+    world = ring()
+    request = submit(world, "h1", CreateNetwork("red", size=24))
+    until(world, lambda: "network/red" in documents(world, "h1"), 5_000)
+    world.crash("h3")
+    until(world, lambda: not request.open, 5_000)
+    world.run_for(1_000)
+
+    assert missed(world, "h2").keys() == {"h3"}
+
+
+def test_a_pool_issues_nothing_before_its_network_exists_and_another_host_can_finish_it() -> None:
+    world = ring()
+    world.ask("h1", CreateNetwork("red"))
+    until(world, lambda: "pool/red" in documents(world, "h2"), 5_000)
+    world.crash("h1")
+    world.restart("h1")
+
+    refusal(world, "h2", Allocate("db", None, 2_000, pool="red"), OutOfRangeError, "is not made yet")
+    subnet = create(world, "red", "h2")
+    assert leased(answer(world, "h3", Allocate("db", None, 5_000, pool="red"))).at in subnet.range
+
+
+def test_a_returning_host_gets_the_pool_and_the_table_in_one_step() -> None:
+    world, _ = without_h3()
+    world.run_for(60_000)  # the rumours are over
+    world.network.mend_all()
+
+    until(world, lambda: "pool/red" in documents(world, "h3"), 60_000)
+
+    assert "network/red" in documents(world, "h3")
+
+
+def test_a_silent_host_is_shut_out_of_a_new_network_until_it_has_it(monkeypatch) -> None:
+    world, subnet = without_h3()
+    assert missed(world, "h1") == missed(world, "h2") == {"h3": (subnet.range,)}
+
+    with monkeypatch.context() as slow:
+        withhold_documents(world, "h3", slow, ("network/",))
+        world.network.mend_all()
+        world.run_for(30_000)
+        assert missed(world, "h2") == {"h3": (subnet.range,)}
+
+    until(world, lambda: not any(name.startswith(UNAWARE) for name in documents(world, "h2")), 60_000, 100)
+    assert not missed(world, "h2")
+
+
+def test_two_hosts_that_return_together_are_both_let_in() -> None:
+    world = ring(hosts=5)
+    split(world, "h4", "h5")
+    create(world, "red", size=24)
+    assert missed(world, "h1").keys() == {"h4", "h5"}
+    world.network.mend_all()
+
+    until(world, lambda: UNAWARE + "red" not in documents(world, "h1"), 130_000, 1_000)
+
+
+def test_a_host_stays_shut_out_after_a_restart_of_all_others() -> None:
+    world, subnet = without_h3()
+    world.crash("h1"), world.crash("h2")
+    world.restart("h1"), world.restart("h2")
+    world.run_for(5_000)
+
+    assert answer(world, "h2", FindFilter()).missed_by_unheard == (subnet.range,)
+
+
+def test_the_note_ends_with_the_removal_of_the_silent_host() -> None:
+    world, _ = without_h3()
+    world.crash("h3")
+    answer(world, "h1", RemovePeers(("h3",), 30_000, off=True))
+
+    until(world, lambda: UNAWARE + "red" not in documents(world, "h2"), 130_000, 1_000)
+
+
+def test_a_host_that_lacks_a_network_inherits_nothing(monkeypatch) -> None:
+    world, subnet = without_h3()
+    world.run_for(3_000)
+    withhold_documents(world, "h3", monkeypatch, ("network/",))
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    claim = ClaimAddress("db", subnet.start + 9, 24, 5_000)
+    refusal(world, "h3", claim, RequestTimeoutError)
+    leaving = submit(world, "h1", Leave(120_000))
+    world.run_for(10_000)
+    assert "h3" not in owners(world, subnet, "h2")
+
+    monkeypatch.undo()
+    until(world, lambda: not leaving.open, 100_000, 100)
+    assert leased(answer(world, "h3", claim))
+
+
+def test_a_host_that_no_note_lists_gets_no_address_of_a_network_that_it_lacks(monkeypatch) -> None:
+    """So it is with a host that has joined on the other side of a partition."""
+    world = ring()
+    withhold_documents(world, "h3", monkeypatch, ("pool/", "network/"))
+    subnet = parse_cidr("10.32.1.0/24")
+    table = f'{{"subnets":["{subnet}"]}}'
+    world.hosts["h1"].peer.shared.change({"pool/red": f'{{"cidr":"{subnet}","hosts":["{TAG}"]}}', "network/red": table})
+    world.run_for(3_000)
+
+    refusal(world, "h3", ClaimAddress("db", subnet.start + 9, 24, 5_000), RequestTimeoutError)
+    refusal(world, "h3", Allocate("web", subnet, 5_000), RequestTimeoutError)
+
+
+def test_a_network_of_which_a_silent_host_owns_a_part_is_removed_after_that_host() -> None:
+    world = ring()
+    create(world, "red")
+    world.run_for(3_000)
+    world.crash("h3")
+
+    error = refused(removal(world, "h1", "red"), NotReadyError, "h3 did not answer, and may have containers in red")
+    assert error.details["hosts"] == ["h3"]
+
+    world.run_for(20_000)
+    answer(world, "h1", RemovePeers(("h3",), 30_000, off=True))
+    assert accepted(removal(world, "h1", "red"))["changed"]
+
+
+@pytest.mark.parametrize("silent", ["h1", "h3"])
+def test_all_hosts_must_answer_while_one_runs_the_release_before(silent: str) -> None:
+    world = with_old_host(RANGE)
+    world.run_for(5_000)
+    create(world, "red", "h2")
+    assert plan(world, "h3")["pool"]["red"]["hosts"] == [TAG]
+    world.crash(silent)
+    world.run_for(20_000)
+
+    refusal(world, "h2", CreateNetwork("blue"), NotReadyError, "all hosts must answer while one runs release 0.6")
+    refused(removal(world, "h2", "red"), NotReadyError, f"{silent} did not answer")
