@@ -27,7 +27,7 @@ from tqdm import tqdm
 from benchmarks.commits import source_of
 from benchmarks.worker import ROOT
 
-RELEASE_0_5 = "f61d3923"
+RELEASE_0_6 = "b6288507"
 TURN_S = 0.5
 LONGER = 3
 
@@ -103,7 +103,7 @@ def play_in_turns(sources: dict[str, Path], hosts: int, third_s: int, duration_s
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--against", default=RELEASE_0_5, metavar="COMMIT", help="the old code; release 0.5")
+    parser.add_argument("--against", default=RELEASE_0_6, metavar="COMMIT", help="the old code; release 0.6")
     parser.add_argument("--minutes", type=int, default=60, metavar="N", help="simulated; 60")
     parser.add_argument("--hosts", type=int, default=100, metavar="N", help="100")
     parser.add_argument("--json", action="store_true", help="machine-readable")

@@ -45,6 +45,8 @@ IRRELEVANT = frozenset(
         "_neighbours",
         "_neighbours_of",
         "_helping",
+        "_by_label",
+        "_by_label_for",
         "_duties",
         "_duties_for",
         "_woke_at",

@@ -216,10 +216,11 @@ def _across(sides: Sides) -> Iterator[tuple[str, str]]:
 
 def _agree(peers: Sequence[Peer]) -> bool:
     first = peers[0]
+    ids = {peer.state.me for peer in peers}
     return all(
         peer.cluster
         and not peer.state.history.on_hold
         and (peer.cluster, peer.ring, peer.shared.documents) == (first.cluster, first.ring, first.shared.documents)
-        and all(other is peer or peer.state.members.reachable(other.state.me) for other in peers)
+        and ids <= {peer.state.me, *peer.state.members.in_reach()}
         for peer in peers
     )

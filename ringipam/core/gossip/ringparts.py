@@ -24,6 +24,7 @@ TOKENS_SENT_MAX = 8
 BLOCK_TOKENS = 256
 """The maximum number of tokens in a block. After a change, all tokens of its block are hashed again."""
 BLOCK_HASH_SIZE = 32
+PARTS_CACHED_MAX = 128
 
 
 class _Block(NamedTuple):
@@ -49,6 +50,8 @@ class RingParts:
             if old is None or old.starts != starts or old.claims != held:
                 old = _Block(starts, held, _hash(ring, block))
             self._kept[block] = old
+        self._hashes = {block: kept.hash for block, kept in self._kept.items()}
+        """Also those of some parts of blocks, as each exchange begins with the same parts."""
         self._whole = b"".join(block.hash for block in self._kept.values())
 
     def fingerprint(self, lo: int, hi: int, salt: bytes) -> bytes:
@@ -57,8 +60,10 @@ class RingParts:
             return salted_hash(self._whole, salt)
         hashes = []
         for block, _, _ in self._blocks(lo, hi):
-            kept = self._kept.get(block)
-            hashes.append(kept.hash if kept is not None else _hash(self._ring, block))
+            found = self._hashes.get(block) or _hash(self._ring, block)
+            if len(self._hashes) < len(self._kept) + PARTS_CACHED_MAX:
+                self._hashes[block] = found
+            hashes.append(found)
         return salted_hash(b"".join(hashes), salt)
 
     def pieces(self, lo: int, hi: int, parts: int) -> list[Range]:
