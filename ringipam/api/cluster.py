@@ -29,6 +29,8 @@ class Prime(Request[None], frozen=True):
 class AwaitLearned(Request[None], frozen=True):
     """Wait for the moment in which a host learns a ring that has just formed (core/learning.py)."""
 
+    is_routine = True
+
 
 async def with_a_ring(ask: Ask, change: Verb, timeout_ms: int = FORMING_MS) -> Answer:
     """Send a change that all hosts share. If there is no ring yet, form it first, as an allocation does."""
@@ -180,6 +182,8 @@ class PlanReport(Report):
 @served("GET /v1/plan", "plan", "read")
 class ShowPlan(Request[PlanReport], frozen=True):
     """Return the address plan that all hosts share, and its `version`."""
+
+    is_routine = True
 
 
 class ChangeReport(Report):

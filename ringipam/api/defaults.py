@@ -21,3 +21,5 @@ class Preferred(Struct, frozen=True):
 
 class ShowPreferred(Request[Preferred], frozen=True):
     """Return the default subnets and the ranges, in order of preference."""
+
+    is_routine = True

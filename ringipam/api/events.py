@@ -25,3 +25,5 @@ class ShowEvents(Request[EventsReport], frozen=True):
     """Show the latest lines of the daemon's log."""
 
     after: Annotated[int, Outer("Only those with a greater number.")] = 0
+
+    is_routine = True

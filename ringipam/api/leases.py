@@ -193,6 +193,8 @@ class Allocate(Request[Leased], frozen=True):
     former: tuple[FormerAddress, ...] = ()
     """Addresses that come before all others, in this order, if this host may issue them. No other host is asked."""
 
+    is_routine = True
+
     @classmethod
     def from_outside(
         cls,
@@ -276,6 +278,8 @@ class AllocateAll(Request[AllLeased], frozen=True):
     requests: tuple[Allocate | ClaimAddress, ...]
     timeout_ms: int
 
+    is_routine = True
+
     @classmethod
     def from_outside(
         cls,
@@ -335,6 +339,8 @@ class Release(Request[LeaseList], frozen=True):
     dry_run: bool = False
     """Only find the leases, or the refusal. A host first removes the links of their guests."""
 
+    is_routine = True
+
     def ends_a_use(self) -> bool:
         return True
 
@@ -362,6 +368,8 @@ class Reconcile(Request[LeaseList], frozen=True):
     only: frozenset[str] | None = None
     """The numbers of the leases that may end: those of a dry run, after which the host has removed their links."""
 
+    is_routine = True
+
 
 @served("GET /v1/leases", "lookup", "read", method=False)
 class Leases(Request[LeaseList], frozen=True):
@@ -375,6 +383,8 @@ class Leases(Request[LeaseList], frozen=True):
     older_than_ms: int = 0
     own: bool = False
     """Leave out what other hosts have claimed under the id, as the caller uses or releases what it is told (S7)."""
+
+    is_routine = True
 
     @classmethod
     def from_outside(
@@ -424,6 +434,8 @@ class ShowOverview(Request[OverviewReport], frozen=True):
         found = await ask(Leases(cluster=True))
         assert isinstance(found, LeaseList)
         return OverviewReport(convert(overview(found.leases, self.by), list[RowReport]), list(found.unreachable))
+
+    is_routine = True
 
 
 def leased_in(answer: object) -> tuple[Leased, ...]:

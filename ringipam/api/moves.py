@@ -14,6 +14,8 @@ class Callers(Struct, frozen=True):
 class ListCallers(Request[Callers], frozen=True):
     lease: Lease
 
+    is_routine = True
+
 
 class PlaceGuest(Request[None], frozen=True):
     """Make this host the only one on which the guest of a lasting lease may be connected."""
@@ -40,6 +42,8 @@ class Questions(Struct, frozen=True):
 
 class TakeQuestions(Request[Questions], frozen=True):
     """Return the questions that have come since the last request."""
+
+    is_routine = True
 
 
 class AnswerQuestion(Request[None], frozen=True):

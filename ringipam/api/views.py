@@ -81,6 +81,8 @@ class StatusReport(Report):
 class ShowStatus(Request[StatusReport], frozen=True):
     """Show the state of this node."""
 
+    is_routine = True
+
 
 class TokenReport(Report):
     first: str
@@ -101,6 +103,8 @@ class RingReport(Report):
 @served("GET /v1/ring", "ring", "read")
 class ShowRing(Request[RingReport], frozen=True):
     """Return the owners of all addresses, as in `ringipam ring --json`."""
+
+    is_routine = True
 
 
 class PeerReport(NameReport):
@@ -126,6 +130,8 @@ class PeersReport(Report):
 @served("GET /v1/peers", "peers", "read")
 class ShowPeers(Request[PeersReport], frozen=True):
     """Return the other members, as in `ringipam peers --json`."""
+
+    is_routine = True
 
 
 class ConflictReport(Report, kw_only=True):
@@ -168,6 +174,8 @@ class ConflictsReport(Report):
 @served("GET /v1/conflicts", "conflicts", "read")
 class ShowConflicts(Request[ConflictsReport], frozen=True):
     """Return the addresses that more than one host may use, as in `ringipam conflicts --json`."""
+
+    is_routine = True
 
 
 class PastLeaseReport(Report):
@@ -226,6 +234,8 @@ class History(Request[HistoryReport], frozen=True):
 
     address: AddressField
 
+    is_routine = True
+
 
 class HostUsageReport(Report):
     host: str
@@ -260,3 +270,5 @@ class ShowUsage(Request[UsageReport], frozen=True):
 
     is_local: bool = False
     """Ask nobody, and list only this host. For metrics, which are scraped on all hosts and at all times."""
+
+    is_routine = True

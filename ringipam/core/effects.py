@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import Any, TypeVar
 
 from ringipam.api.request import Answer
-from ringipam.core.durable import Change, DropMeta, PutMeta
+from ringipam.core.durable import UNCOUNTED, Change, DropMeta, PutMeta
 from ringipam.core.events import Effect, Log, Persist, Reply
 from ringipam.core.keys import Key
 from ringipam.core.ring.quarantine import Rows
@@ -82,6 +82,11 @@ class Effects:
     def store_rests(self, rows: Rows) -> None:
         if rows.dropped or rows.put:
             self._changes.append(rows)
+
+    @property
+    def has_counted_changes(self) -> bool:
+        """Whether this step has changed more than the positions of histories."""
+        return not UNCOUNTED.issuperset(map(type, self._changes))
 
     def emit(self, effect: Effect) -> None:
         self._effects.append(effect)

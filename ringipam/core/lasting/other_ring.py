@@ -74,7 +74,10 @@ class LeasesFromOtherRing(Part):
 
     def enter(self) -> None:
         if self._leases:
-            self.timers.every(CHECK_MS, self._check)
+            self.timers.every(CHECK_MS, self._check, slows=True)
+
+    def is_busy(self) -> bool:
+        return bool(self._leases)
 
     def _check(self) -> None:
         if self.possession.complete():

@@ -109,6 +109,9 @@ class Allocator(Part):
         if not self.possession.cluster:
             self._election.need()
 
+    def is_busy(self) -> bool:
+        return bool(self.requests.open)
+
     def retry(self) -> None:
         """Try all waiting requests again, after a change that may let them succeed."""
         self._demand.prefetch_empty_ranges()

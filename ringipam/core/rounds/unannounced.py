@@ -41,7 +41,7 @@ class UnannouncedTakeover(Part):
             for unleased in difference([piece], self.table.leased(*piece)):
                 self.possession.suspend(*unleased)
         if self._withheld:
-            self.timers.every(CHECK_MS, self._check)
+            self.timers.every(CHECK_MS, self._check, slows=True)  # the suspension keeps the host awake
 
     def note(self, epoch: int) -> None:
         """Store a new takeover, and stop withholding the earlier one. Call this in the record of the takeover."""

@@ -49,6 +49,8 @@ class ShowMachines(Request[MachinesReport], frozen=True):
 
     name: Annotated[str, Outer("Only this machine.", lambda text: text and _check_machine(text), name="machine")] = ""
 
+    is_routine = True
+
 
 @served("PUT /v1/machines/{machine}", "add_machine", "admin")
 class PutMachine(Request[None], frozen=True):
@@ -141,6 +143,8 @@ class ServeDhcp(Request[DhcpChanges], frozen=True):
     """Addresses of that answer that the server does not offer as it should, and why."""
     has_server: bool = False
     """The daemon was launched with a server, even if that has no network at the moment."""
+
+    is_routine = True
 
 
 class Unseen(Struct, frozen=True):

@@ -103,6 +103,8 @@ class ReadSets(Request[KnownSets], frozen=True):
     set: str
     """Empty for all sets."""
 
+    is_routine = True
+
 
 async def _lease(ask: Ask, wanted: ChooseAddress) -> Answer:
     choice = await ask(wanted)
@@ -199,6 +201,8 @@ class ShowLeasedNames(Request[LeasedNamesReport], frozen=True):
             names += held
         copied = [CopyReport(*copy) for copy in listed.copied]
         return LeasedNamesReport(sets, sorted(names, key=lambda leased: leased.name), list(listed.unreachable), copied)
+
+    is_routine = True
 
     def _is_wanted(self, name: str) -> bool:
         return bool(name) and self.name in ("", name)

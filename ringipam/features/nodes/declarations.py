@@ -42,12 +42,14 @@ class Declarations(Part):
         return {DeclareNode: self._note}
 
     def _note(self, request: int, verb: DeclareNode) -> None:
-        self._told = verb
+        if verb != self._told:
+            self._told = verb
+            self.timers.stir()
         self.effects.reply(request, None)
 
     def enter(self) -> None:
         if self.settings.kubernetes_remove_deleted or self._own_slots():
-            self.timers.every(CHECK_MS, self._publish)
+            self.timers.every(CHECK_MS, self._publish, slows=True)
 
     def all(self) -> dict[str, Declaration]:
         """Return the declaration of each member that has one."""

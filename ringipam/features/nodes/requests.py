@@ -19,6 +19,8 @@ class DialNodes(Request[Pause], frozen=True):
     addresses: Mapping[str, str]
     """The name of each Node → its HOST:PORT."""
 
+    is_routine = True
+
 
 class DeclareNode(Request[None], frozen=True):
     """Tell all hosts which Node this peer is."""
@@ -28,6 +30,8 @@ class DeclareNode(Request[None], frozen=True):
     uid: str
     """Empty if no Node has the name of this host."""
 
+    is_routine = True
+
 
 class Wanted(Struct, frozen=True):
     is_wanted: bool
@@ -35,6 +39,8 @@ class Wanted(Struct, frozen=True):
 
 class AreNodesWanted(Request[Wanted], frozen=True):
     """Answer whether this host needs a list of all Nodes now, for `JudgeNodes`."""
+
+    is_routine = True
 
 
 class Verdict(Struct, frozen=True):
@@ -47,3 +53,5 @@ class JudgeNodes(Request[Verdict], frozen=True):
     cluster: str
     uids: Mapping[str, str]
     """The name of each Node → its UID, from a list that was read just now."""
+
+    is_routine = True

@@ -45,6 +45,8 @@ class Census(NamedTuple):
 class GlanceQuery(Body):
     number: Count
 
+    is_routine = True
+
 
 @message(63)
 class Glance(Body):
@@ -61,6 +63,8 @@ class Glance(Body):
     hears: PeerIds
     census: Added[Census | None] = None
 
+    is_routine = True
+
 
 @message(64)
 class Knock(Body):
@@ -68,10 +72,14 @@ class Knock(Body):
 
     number: Count
 
+    is_routine = True
+
 
 @message(65)
 class Knocked(Body):
     number: Count
+
+    is_routine = True
 
 
 class Source(NamedTuple):
@@ -105,11 +113,15 @@ class TallyQuery(Body):
     """The members whose replicas are wanted, too."""
     view: Annotated[Block, Check("a block", lambda cidr: cidr.prefix_len <= cidr.bits and not cidr.start % cidr.size)]
 
+    is_routine = True
+
 
 @message(67)
 class Tallies(Body):
     number: Count
     found: Annotated[tuple[Tally, ...], BOOKS_MAX]
+
+    is_routine = True
 
 
 class Hits(NamedTuple):
@@ -124,8 +136,12 @@ class HitsQuery(Body):
     absent: PeerIds
     text: Annotated[str, ID_LENGTH_MAX]
 
+    is_routine = True
+
 
 @message(69)
 class AllHits(Body):
     number: Count
     found: Annotated[tuple[Hits, ...], BOOKS_MAX]
+
+    is_routine = True

@@ -67,6 +67,8 @@ class HostsReport(Report):
 class ShowHosts(Request[HostsReport], frozen=True):
     """Ask all hosts how full they are, and whom they hear."""
 
+    is_routine = True
+
 
 class CellReport(Report, omit_defaults=True):
     """Equally many addresses of a map. Counts of zero are left out."""
@@ -102,6 +104,8 @@ class ShowMap(Request[MapReport], frozen=True):
 
     cidr: Annotated[Cidr, Outer("The block.", parse_cidr, str, also=Network)]
 
+    is_routine = True
+
 
 def _sought(text: str) -> str:
     sought = typed(text)
@@ -127,6 +131,8 @@ class Find(Request[HitsReport], frozen=True):
 
     text: Annotated[str, Outer("What to look for.", _sought)]
 
+    is_routine = True
+
 
 class PageReport(Report):
     url: Annotated[str | None, about("null if the daemon runs without --http.")]
@@ -139,8 +145,12 @@ class PageReport(Report):
 class ShowPage(Request[PageReport], frozen=True):
     """Show where this daemon serves its page."""
 
+    is_routine = True
+
 
 class NameRelease(Request[None], frozen=True):
     """Tell the version of the program, which the core cannot read."""
 
     version: str
+
+    is_routine = True

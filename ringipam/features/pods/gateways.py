@@ -28,7 +28,7 @@ class IdleGateways(Part):
         self._stays = stays
         self._spare: dict[str, tuple[Range, int]] = {}
         """The number of each spare gateway's lease → its subnet, and when to release it."""
-        self._looking = self.timers.new(self._look)
+        self._looking = self.timers.new(self._look, LOOK_MS, slows=True)
         self.shared.on_news.append(lambda _: self.enter())
 
     def enter(self) -> None:
@@ -49,9 +49,11 @@ class IdleGateways(Part):
                     self._releases.drop(gateway)
         if self._spare:
             self.leases.on_change.add(self._note_lease)
+            self._looking.nudge()
         else:
             self.leases.on_change.discard(self._note_lease)
-        self.enter()
+        if not self._stays.namespaces:
+            self._looking.stop()
 
     def _in_pools(self) -> list[Lease]:
         """A gateway can be older than its pool, or than the pool's size. So its subnet need not be the pool's."""

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import NEVER, name_of
+from ringipam.core.timers import SLOW_MS
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import FencedError, NotFoundError, RequestError
 from ringipam.features.pods.requests import ForgetKept, KeptAddressReport, KeptReport, NoteKept, ShowKept
@@ -35,7 +36,7 @@ class Keeper(Part):
     def __init__(self, peer: Peer, stays: Stays) -> None:
         super().__init__(peer.state)
         self._stays = stays
-        self._updates = self.timers.new(self._update, UPDATE_MS)
+        self._updates = self.timers.new(self._update, UPDATE_MS, slows=True)
         self.shared.on_news.append(self._note_news)
 
     def verbs(self) -> Verbs:
@@ -98,6 +99,8 @@ class Keeper(Part):
             return Stay(stay.service)
         if not 0 < stay.idle_since <= now_s:  # a date in the future is from a wrong clock
             return Stay(stay.service, now_s)
+        if stay.idle_since + rule.seconds <= now_s + SLOW_MS // 1000:
+            self._updates.nudge()
         is_last_used = self._stays.of(stay.service)[0] == address
         return stay if is_last_used and now_s < stay.idle_since + rule.seconds else None
 

@@ -33,6 +33,8 @@ class KeptReport(Report):
 class ShowKept(Request[KeptReport], frozen=True):
     """List the addresses that are kept for pods, on all hosts."""
 
+    is_routine = True
+
 
 @served("DELETE /v1/kept", "forget_kept", "admin", once=True)
 class ForgetKept(Request[KeptReport], frozen=True):
@@ -57,6 +59,8 @@ class ChooseKept(Request[Chosen], frozen=True):
 
     verb: AllocateAll
 
+    is_routine = True
+
     @property
     def timeout_ms(self) -> int:
         return self.verb.timeout_ms
@@ -66,3 +70,5 @@ class NoteKept(Request[None], frozen=True):
     """Keep the addresses of these new leases, which a `Chosen` request has got."""
 
     leases: tuple[Lease, ...]
+
+    is_routine = True

@@ -49,6 +49,8 @@ class ShowRange(Request[Planned], frozen=True):
     range: Cidr
     after_ms: int = 0
 
+    is_routine = True
+
 
 class MarkRange(Request[RangeStateReport], frozen=True):
     """Store the state of a range, and ask all members to store it too. None restores the range."""

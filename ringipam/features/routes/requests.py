@@ -99,6 +99,8 @@ class FindRoutes(Request[FoundRoutes], frozen=True):
     since: int | None = None
     """The number of the last answer that the one who follows the routes has, or 0. It then gets only the changes."""
 
+    is_routine = True
+
 
 class RouteReport(Report):
     prefix: str
@@ -119,11 +121,15 @@ class RoutesReport(Report):
 class ShowRoutes(Request[RoutesReport], frozen=True):
     """Show the routes to containers on other hosts. Only a daemon answers this, not a node in this process."""
 
+    is_routine = True
+
 
 class TellTunnel(Request[None], frozen=True):
     """Tell all hosts of this host's end of the tunnels."""
 
     tunnel: "Tunnel"
+
+    is_routine = True
 
 
 class ReleaseTunnelAddress(Request[None], frozen=True):
@@ -154,6 +160,8 @@ class TunnelsReport(Report):
 @served("GET /v1/tunnels", "tunnels", "read", daemon=True, method=True)
 class ShowTunnels(Request[TunnelsReport], frozen=True):
     """Show the tunnels to the other hosts. Only a daemon answers this, not a node in this process."""
+
+    is_routine = True
 
 
 class SwitchedReport(Report):

@@ -30,7 +30,7 @@ class UnusedRanges(Part):
         self.shared.on_news.append(self._heard)
 
     def enter(self) -> None:
-        self.timers.every(CHECK_MS, self.note_leases)
+        self.timers.every(CHECK_MS, self.note_leases, slows=True)
 
     def _heard(self, news: list[DocumentVersion]) -> None:
         """A range that is being added can have leases already, such as those by routes."""

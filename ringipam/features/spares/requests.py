@@ -29,6 +29,8 @@ class AddressesReport(Report):
 class ShowSpares(Request[AddressesReport], frozen=True):
     """Show the spare addresses of this host. Only a daemon answers this, not a node in this process."""
 
+    is_routine = True
+
 
 @served("POST /v1/addresses/{address}/use", "use", "allocate")
 class UseSpare(Request[None], frozen=True):
@@ -64,3 +66,5 @@ class KeepSpares(Request[SparesToKeep], frozen=True):
     """A socket uses it. None if the daemon has not looked yet."""
     foreign: Mapping[int, str] = {}
     """Another host on the network uses it → its MAC address."""
+
+    is_routine = True

@@ -96,6 +96,8 @@ class ShowTokens(Request[SharedTokensReport], frozen=True):
 
     confirmed: Annotated[bool, Outer("Fail with `not_ready` unless all hosts know the same tokens.")] = False
 
+    is_routine = True
+
 
 @served("DELETE /v1/tokens/{id}", "revoke_token", "admin")
 class RevokeToken(Request[RevokedReport], frozen=True):
@@ -137,3 +139,5 @@ class ShowAudit(Request[AuditReport], frozen=True):
         float | None, Outer("Only lines of the last so many seconds.", check_duration, Duration, "since_s", "since")
     ] = None
     after: Annotated[str, Outer("The `next` of an earlier answer.", _check_cursor)] = ""
+
+    is_routine = True

@@ -40,6 +40,8 @@ class GroupsReport(Report):
 class ShowGroups(Request[GroupsReport], frozen=True):
     """Return where the groups of virtual addresses are, as in `ringipam groups --json`."""
 
+    is_routine = True
+
 
 @served("POST /v1/groups/{group}/move", "move", "admin")
 class MoveGroup(Request[None], frozen=True):
@@ -72,6 +74,8 @@ class GroupsOfPlan(Struct, frozen=True):
 class ReadGroups(Request[GroupsOfPlan], frozen=True):
     """Ask for the groups of the address plan. The daemon sends this when the plan has changed."""
 
+    is_routine = True
+
 
 class GroupsToKeep(Struct, frozen=True):
     up: Sequence[tuple[str, int, int, int]]
@@ -94,6 +98,8 @@ class KeepGroups(Request[GroupsToKeep], frozen=True):
     near: frozenset[int] | None = None
     """The addresses for which this host has a running interface; None for all. It can search for no others."""
 
+    is_routine = True
+
 
 class Neighbour(NamedTuple):
     """A host on the network of another one, with its MAC address."""
@@ -112,3 +118,5 @@ class ShareNeighbours(Request[KnownNeighbours], frozen=True):
 
     news: tuple[Neighbour, ...]
     """At most `NEIGHBOURS_MAX`."""
+
+    is_routine = True

@@ -6,12 +6,13 @@ from typing import TYPE_CHECKING
 
 from ringipam.api.host import LookAround
 from ringipam.core.peer import Peer
+from ringipam.core.timers import SLOW_MS
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine, ServeDhcp
 from ringipam.features.networks.requests import CreateNetwork
 from sim.checkers.base import Checker
 
 if TYPE_CHECKING:
-    from sim.world.cluster import Request
+    from sim.world.cluster import Request, World
     from sim.world.host import Host
 
 SLACK_MS = 5_000
@@ -31,8 +32,15 @@ network for hosts that are silent or still learn the ring."""
 
 
 class EveryRequestAnswered(Checker):
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._calm_ms: dict[str, int] = {}
+        """When each host was last seen calm while it owed the answer to `LookAround`."""
+
     def asked(self, request: Request) -> None:
         verb = request.verb
+        if isinstance(verb, LookAround):
+            self._note_calm(self.world.hosts[request.host])
         timeout = getattr(verb, "timeout_ms", FIXED_MS.get(type(verb), 0))
         self.world.loop.after(timeout + SLACK_MS, self._look, request)
 
@@ -45,8 +53,22 @@ class EveryRequestAnswered(Checker):
             self.world.loop.at(resumed + SLACK_MS, self._look, request)
         elif isinstance(request.verb, ServeDhcp) and (was_held or _is_on_hold(host)):
             self.world.loop.after(HELD_MS, self._look, request, _is_on_hold(host))
+        elif isinstance(request.verb, LookAround) and self._may_rest(request, host):
+            self.world.loop.after(HELD_MS, self._look, request)
         else:
             self.fail(f"{request.host} has not answered {request.verb} of {request.asked_ms}")
+
+    def _note_calm(self, host: Host) -> None:
+        if isinstance(host.peer, Peer) and host.peer.is_calm:
+            self._calm_ms[host.name] = self.world.loop.now
+
+    def _may_rest(self, request: Request, host: Host) -> bool:
+        """Whether `LookAround` may still wait. A calm host answers it on the slow tick, or soon after a stir."""
+        now = self.world.loop.now
+        resumed = max(host.paused_until, host.disk.stalled_until)
+        self._note_calm(host)
+        is_in_time = now < max(request.asked_ms + SLOW_MS * 11 // 10, resumed) + SLACK_MS  # a clock can be slow
+        return is_in_time and now < max(self._calm_ms.get(host.name, 0), resumed) + 3 * SLACK_MS
 
 
 def _is_on_hold(host: Host) -> bool:

@@ -68,7 +68,7 @@ def test_one_member_ends_the_wait_after_a_reboot() -> None:
     world.crash("h3")
     boot(world, "h1", "second", "a")
 
-    assert TRUST_MS <= waited_ms(world, "h1") < TRUST_MS + 2 * SLACK_MS
+    assert TRUST_MS <= waited_ms(world, "h1") < TRUST_MS + 3 * SLACK_MS  # a redial can take 2 s
 
 
 def test_a_restart_during_the_wait_does_not_shorten_it() -> None:

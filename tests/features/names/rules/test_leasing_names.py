@@ -45,6 +45,7 @@ def test_an_id_keeps_its_name_until_it_is_released(holder: str) -> None:
     assert f"in use by {holder} on h1" in taken.message
 
     done(world, "h1", Release(holder))
+    world.run_for(500)
     assert done(world, "h2", claim(name, "user:db8"))["lease"]["address"] == first["lease"]["address"]
     assert holders(world, "h3") == {name: "user:db8"}
 
@@ -81,6 +82,7 @@ def test_a_name_survives_the_removal_of_its_host() -> None:
     world.run_for(15_000)
 
     done(world, "h1", RemovePeers(("h3",), 30_000, off=True))
+    world.run_for(500)
 
     assert holders(world, "h2") == {name: "user:db7", local: "local"}
     assert done(world, "h2", lease("user:db7"))["name"] == name
