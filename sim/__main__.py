@@ -103,6 +103,7 @@ def _parser() -> argparse.ArgumentParser:
             "--features", action="store_true", help="with groups, spare addresses, DHCP and a second ring"
         )
         command.add_argument("--forgetting", action="store_true", help="hosts forget each deleted document at once")
+        command.add_argument("--calm", action="store_true", help="hosts become calm within a second, instead of 15")
         profile = command.add_mutually_exclusive_group()
         profile.add_argument(
             "--strict",
@@ -176,7 +177,7 @@ def _mutant(text: str) -> str:
 
 
 def _plan(options: argparse.Namespace, seed: int) -> Plan:
-    plan = Plan(seed, options.nodes, options.seconds, options.faults, copies=options.copies)
+    plan = Plan(seed, options.nodes, options.seconds, options.faults, copies=options.copies, calm=options.calm)
     of_features = next((f"--{name}" for name in ("features", "strict", "damage") if getattr(options, name)), "")
     if options.mixed:
         require_checkout("--mixed")
@@ -295,6 +296,7 @@ def _as_json(summary: Summary, unreached: list[str]) -> dict[str, object]:
         "failed": failed,
         "twice": summary.twice,
         "late": summary.late,
+        "calm_percent": summary.calm_percent,
         "marks": dict(sorted(summary.marks.items())),
         "unreached": unreached,
         "excused": dict(sorted(summary.excused.items())),
@@ -307,6 +309,7 @@ def _print(summary: Summary, unreached: list[str]) -> None:
         f"{summary.seeds} seeds, {len(summary.failed)} failed, {summary.events} events in {summary.seconds:.1f} s"
         f" ({rate:.0f} a second), {summary.twice} seeds run twice"
     )
+    print(f"the hosts were calm for {summary.calm_percent} % of their time")
     if summary.late:
         print(f"{summary.late} seeds took longer to converge than 99 % may")
     print(f"{len(summary.marks)} situations reached" + (f", {len(unreached)} never" if unreached else "."))

@@ -81,7 +81,7 @@ class NamedGateways(Checker):
         uses.excuses.append(self._excuse)
         uses.gateways_on = self._on
         world.watch(self)
-        world.loop.after(PAUSE_MS, self._go_on)
+        world.act_after(PAUSE_MS, self._go_on)
 
     def _on(self, host: str) -> list[int]:
         return [add.address for add in self._up if add.host == host]
@@ -95,7 +95,7 @@ class NamedGateways(Checker):
         world, rng = self.world, self._rng
         if world.loop.now >= self._until_ms:
             return
-        world.loop.after(1 + rng.below(2 * PAUSE_MS), self._go_on)
+        world.act_after(1 + rng.below(2 * PAUSE_MS), self._go_on)
         if hosts := [host.name for host in world.orders.staying() if host.up]:
             name, holder = rng.pick(hosts), f"{UNLUCKY}-by-a-gateway-{world.elapsed_ms}"
             if self._up and rng.chance(300):

@@ -38,13 +38,13 @@ class Planners:
                 host.settings = replace(host.settings, tags=(TAG,))
 
     def start(self) -> None:
-        self._world.loop.after(self._rng.below(PAUSE_MS), self._act)
+        self._world.act_after(self._rng.below(PAUSE_MS), self._act)
 
     def _act(self) -> None:
         """Apply a plan on one host, or two different ones on two hosts at the same time."""
         if self._world.loop.now >= self._until_ms:
             return
-        self._world.loop.after(1 + self._rng.below(2 * PAUSE_MS), self._act)
+        self._world.act_after(1 + self._rng.below(2 * PAUSE_MS), self._act)
         up = [host.name for host in self._world.members() if host.up and host.has_ring]
         for name in self._rng.shuffled(up)[: self._rng.between(1, 2)]:
             self._world.ask(name, Apply(self._draw(self._rng)))

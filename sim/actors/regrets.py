@@ -39,13 +39,13 @@ class WaveringUser:
         self._world = world
         self._uses = uses
         self._rng = world.stream("wavering user")
-        world.loop.after(after_ms, self._turn)
+        world.act_after(after_ms, self._turn)
 
     def _turn(self) -> None:
         world = self._world
         if world.healing:
             return
-        world.loop.after(TURN_MS, self._turn)
+        world.act_after(TURN_MS, self._turn)
         hosts = self._rng.shuffled([host for host in world.orders.staying() if host.up and host.has_ring])
         held = self._uses.held(USER)
         if not held:

@@ -26,11 +26,11 @@ class UnluckyUser:
         self._uses = uses
         self._rng = world.stream("unlucky user")
         world.listeners.append(self._answered)
-        world.loop.after(PAUSE_MS, self._ask)
+        world.act_after(PAUSE_MS, self._ask)
 
     def _ask(self) -> None:
         world = self._world
-        world.loop.after(PAUSE_MS, self._ask)
+        world.act_after(PAUSE_MS, self._ask)
         if found := [pair for whole in self._uses.small_ranges() for pair in self._used_and_free(whole.issuable)]:
             name, address = self._rng.pick(found)
             holder = f"{UNLUCKY}-{world.elapsed_ms}"

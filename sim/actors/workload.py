@@ -132,7 +132,7 @@ class Users:
             self._ask(host, Reconcile(frozenset(), 0))
 
     def _later(self, host: str, least_ms: int = 0) -> None:
-        self.world.loop.after(least_ms + 1 + self._rng[host].below(2 * self.pause_ms), self._act, host)
+        self.world.act_after(least_ms + 1 + self._rng[host].below(2 * self.pause_ms), self._act, host)
 
     def _act(self, host: str) -> None:
         if self.world.loop.now >= self.until_ms:

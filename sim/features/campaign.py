@@ -27,13 +27,13 @@ def strict_run(seed: int, feature: str) -> Run:
     world = strict.world
     for kind in FAULTS:
         drawn = besides(world.stream(f"{kind} beside {feature}"), kind, 1, list(world.hosts), plan.faulty_ms)
-        strict.faults += [replace(fault, at_ms=fault.at_ms + plan.quiet_ms) for fault in drawn]
+        strict.faults += [replace(fault, at_ms=plan.lulls.stretched(fault.at_ms + plan.quiet_ms)) for fault in drawn]
     return strict
 
 
 def time_of_users(plan: Plan) -> tuple[int, int]:
     """When the feature's users begin and end. They begin before the other users, who soon fill the range."""
-    return plan.quiet_ms // 2, plan.quiet_ms + plan.seconds * 900
+    return plan.quiet_ms // 2, plan.users_end_ms
 
 
 def make_command(parser: argparse.ArgumentParser, run: Callable[[int], Result], counted: Sequence[str]) -> None:

@@ -66,7 +66,7 @@ class Features:
         """The daemons of each feature, by the kind of fault that concerns them."""
         self.devices = NobodyGetsTheAddressOfADevice(world, self.uses)
         UnluckyUser(world, self.uses)
-        until_ms = world.loop.now + plan.quiet_ms + plan.seconds * 900
+        until_ms = world.loop.now + plan.users_end_ms
         for feature in mixed():
             feature.users(world, plan.seed, world.loop.now + USER_AT_MS, until_ms)
         if Rng(plan.seed ^ GATEWAYS_STREAM).chance(GATEWAYS) and world.allows(DEVICES):

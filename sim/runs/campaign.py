@@ -44,6 +44,13 @@ class Summary:
     """Seeds that were run a second time."""
     excused: Counter[str] = field(default_factory=Counter)
     """How often an address had two users, by the reason that excuses it."""
+    running_s: int = 0
+    calm_s: int = 0
+
+    @property
+    def calm_percent(self) -> int:
+        """For how much of their time the hosts were calm."""
+        return round(100 * self.calm_s / max(1, self.running_s))
 
     def unreached(self, faults: str, *, features: bool = False, only_a: bool = False) -> list[str]:
         return [mark for mark in expected(faults, features=features, only_a=only_a) if not self.marks[mark]]
@@ -62,6 +69,8 @@ class Verdict:
     late: bool
     twice: bool
     excused: dict[str, int] = field(default_factory=dict)
+    running_s: int = 0
+    calm_s: int = 0
 
     def as_json(self) -> dict[str, object]:
         return {name: getattr(self, name) for name in self.__slots__}
@@ -88,7 +97,8 @@ def _verdict(result: Result, twice: bool) -> Verdict:
     late = result.converged_ms is not None and result.converged_ms > result.expected_ms
     violation = result.violation.splitlines()[0] if result.violation else None
     marks, excused = tuple(result.marks), dict(result.excused)
-    return Verdict(result.plan.seed, result.digest, result.events, violation, "", marks, late, twice, excused)
+    times = result.running_s, result.calm_s
+    return Verdict(result.plan.seed, result.digest, result.events, violation, "", marks, late, twice, excused, *times)
 
 
 def campaign(
@@ -132,6 +142,8 @@ def _take(summary: Summary, verdict: Verdict) -> None:
     summary.events += verdict.events
     summary.marks.update(verdict.marks)
     summary.excused.update(verdict.excused)
+    summary.running_s += verdict.running_s
+    summary.calm_s += verdict.calm_s
     summary.late += verdict.late
     summary.twice += verdict.twice
     if verdict.violation:
@@ -168,6 +180,7 @@ def _header(plan: Plan) -> dict[str, object]:
     header |= {"features": True} if plan.features else {}
     header |= {"strict": True} if plan.strict else {}
     header |= {"forgetting": True} if plan.forgetting else {}
+    header |= {"calm": True} if plan.calm else {}
     return {**header, "mutant": plan.mutant} if plan.mutant else header
 
 
@@ -193,7 +206,8 @@ def _from_json(data: dict[str, Any]) -> Verdict:
     """The inverse of `as_json`. Raises TypeError, KeyError on anything else."""
     verdict = Verdict(**{**data, "marks": tuple(data["marks"])})
     texts = (verdict.digest, verdict.violation or "", verdict.file, *verdict.marks)
-    if type(verdict.seed) is not int or type(verdict.events) is not int or not all(type(t) is str for t in texts):
+    numbers = verdict.seed, verdict.events, verdict.running_s, verdict.calm_s
+    if not all(type(number) is int for number in numbers) or not all(type(t) is str for t in texts):
         raise TypeError
     if type(verdict.excused) is not dict or not all(type(count) is int for count in verdict.excused.values()):
         raise TypeError

@@ -6,8 +6,17 @@ import argparse
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from ringipam.core.rng import Rng
 from sim.actors.workload import Ask
 from sim.faults import Fault
+from sim.world.lulls import Lulls
+
+LULLS = 250
+"""The share of seeds, in per mille, with lulls."""
+LULLS_STREAM = 52_361
+LULLS_FROM_S = 40
+"""Shorter runs have no lulls."""
+FORMED_MS = 8_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +47,8 @@ class Plan:
     """Whether documents are deleted all the time, and hosts forget each deletion as soon as they can."""
     damage: str = ""
     """The only event of tier B in a run that is otherwise within tier A. It needs `features`."""
+    calm: bool = False
+    """Whether hosts become calm within a second."""
 
     @property
     def keeps_assumptions(self) -> bool:
@@ -54,9 +65,26 @@ class Plan:
         return 16_000 if self.features and self.seed % 7 else 0
 
     @property
+    def lulls(self) -> Lulls:
+        """A lull comes before the first faults, or once the ring is formed, and another in the middle of the faults."""
+        if self.seconds < LULLS_FROM_S or not Rng(self.seed ^ LULLS_STREAM).chance(LULLS):
+            return Lulls()
+        return Lulls((self.quiet_ms or FORMED_MS, self.quiet_ms + self.faulty_ms // 2))
+
+    @property
+    def groups_from_ms(self) -> int:
+        """Groups keep all hosts awake. So a run with calm hosts gets groups only after half of its faults."""
+        lulls = self.lulls
+        return lulls.stretched(self.quiet_ms + self.faulty_ms // 2) if self.calm or lulls.before_ms else 0
+
+    @property
     def faults_end_ms(self) -> int:
         """No fault begins at this time or later."""
-        return self.quiet_ms + self.faulty_ms
+        return self.quiet_ms + self.faulty_ms + self.lulls.total_ms
+
+    @property
+    def users_end_ms(self) -> int:
+        return self.quiet_ms + self.seconds * 900 + self.lulls.total_ms
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +107,10 @@ class Result:
     """The time within which 99 % of all runs must converge."""
     excused: Mapping[str, int] = field(default_factory=dict)
     """How often an address had two users, by the reason that excuses it. Only runs with all features count that."""
+    running_s: int = 0
+    """For how long the hosts ran, all together."""
+    calm_s: int = 0
+    """For how much of that time they were calm."""
 
     @property
     def checker(self) -> str:

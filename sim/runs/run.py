@@ -9,7 +9,9 @@ from functools import partial
 from typing import TextIO
 
 from ringipam.api.cluster import Prime
+from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
+from ringipam.core.settings import AWAKE_MS
 from ringipam.model.address import Cidr, Range, address_text, parse_cidr
 from sim.actors.planners import PLANNED, Planners
 from sim.actors.workload import Script, Users
@@ -28,6 +30,7 @@ from sim.runs.variety import sparse, variety
 from sim.world.cluster import World
 from sim.world.host import Host
 from sim.world.limits import small_limits
+from sim.world.lulls import Lulls
 from sim.world.releases import released
 from sim.world.trace import Trace
 
@@ -45,6 +48,7 @@ PATIENCE_MS = 100_000
 LOOK_MS = 200
 FAST_HOUSEKEEPING_MS = 1_000
 """The period of housekeeping in half of the seeds, so that one run shows its effects."""
+SOON_CALM_MS = 1_000
 REST = 300
 """The share of seeds, in per mille, that get time without requests at the end."""
 REST_MS = 70_000
@@ -80,6 +84,22 @@ class _Wanting(Checker):
         self.world.ask(self.world.members()[0].name, Prime(WANTING_MS))
 
 
+class _CalmTime:
+    """Counts the running hosts and the calm hosts each second."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.running_s = 0
+        self.calm_s = 0
+        world.loop.after(1_000, self._count)
+
+    def _count(self) -> None:
+        self._world.loop.after(1_000, self._count)
+        peers = [host.peer for host in self._world.hosts.values() if host.up]
+        self.running_s += len(peers)
+        self.calm_s += sum(isinstance(peer, Peer) and peer.is_calm for peer in peers)
+
+
 class Run:
     """A run that has not started, so that watchers can be added and its faults and requests inspected.
 
@@ -96,6 +116,9 @@ class Run:
         self.world = world = _world(plan, rng.fork(), Trace(trace_file), checked)
         world.orders.tidies = True
         world.strict, world.damage = plan.strict, plan.damage
+        world.lulls = plan.lulls
+        world.groups_from_ms = plan.groups_from_ms
+        self._calm = _CalmTime(world)
         if plan.keeps_assumptions and checked:
             for checker in profiles.standard_checkers(world):
                 world.watch(checker)
@@ -107,7 +130,7 @@ class Run:
             world,
             (*_subnets(rng.fork(), world.address_range), *world.founded[1:]),
             pause_ms=rng.between(100, 800) * (2 if plan.features else 1),
-            until_ms=world.loop.now + plan.quiet_ms + plan.seconds * 900,
+            until_ms=world.loop.now + plan.users_end_ms,
             quiet_ms=plan.quiet_ms,
             backoff_ms=BACKOFF_MS if plan.features else 0,
             release=rng.between(200, 480),
@@ -124,7 +147,7 @@ class Run:
         self.faults = _faults(world, plan, faults_rng) if plan.only is None else list(plan.only)
         self.planners = None
         if plan.copies and plan.asks is None and not plan.features and world.stream("planned").chance(PLANNED):
-            self.planners = Planners(world, world.loop.now + plan.faulty_ms)
+            self.planners = Planners(world, world.loop.now + plan.faults_end_ms)
             assert isinstance(self.users, Users)
             self.users.pooled = 200
         if rng.chance(WHAT_IF) and checked and (plan.strict or not plan.features):
@@ -191,6 +214,8 @@ class Run:
             healing.took_ms if healing else None,
             healing.expected_ms if healing else 0,
             dict(sorted(world.excused.items())),
+            self._calm.running_s,
+            self._calm.calm_s,
         )
 
 
@@ -222,7 +247,18 @@ def _faults(world: World, plan: Plan, rng: Rng) -> list[Fault]:
         faults += plans.changes(world.stream("changes"), hosts, plan.quiet_ms, plan.faulty_ms)
     if plan.released:
         faults += upgrades(world.stream("upgrades"), hosts, plan.faulty_ms)
-    return sorted(faults, key=lambda fault: fault.at_ms)
+    return _after_lulls(sorted(faults, key=lambda fault: fault.at_ms), plan.lulls)
+
+
+def _after_lulls(faults: list[Fault], lulls: Lulls) -> list[Fault]:
+    """Make room for the lulls. The next fault comes right at the end of each, before users have stirred the hosts."""
+    for before_ms in lulls.before_ms:
+        later = (number for number, fault in enumerate(faults) if fault.at_ms >= before_ms)
+        first = next((number for number in later if faults[number].kind not in plans.KINDS), None)
+        if first is not None:
+            faults[first] = replace(faults[first], at_ms=before_ms)
+            faults.sort(key=lambda fault: fault.at_ms)
+    return [replace(fault, at_ms=lulls.stretched(fault.at_ms)) for fault in faults]
 
 
 def _init(name: str, *, mode: str, first: str, members: list[str], misled: str, apart: Sequence[str]) -> str | None:
@@ -302,6 +338,7 @@ def _world(plan: Plan, rng: Rng, trace: Trace, checked: bool) -> World:
         codec=codec,
         quarantine_ms=quarantine_ms,
         housekeeping_ms=housekeeping_ms,
+        awake_ms=SOON_CALM_MS if plan.calm else AWAKE_MS,
         excluded=excluded,
         older_ring_ms=rng.pick((0, 5_000)),
         copies=plan.copies,

@@ -48,6 +48,7 @@ def dump(run: Run, result: Result) -> str:
         **({"strict": True} if plan.strict else {}),
         **({"forgetting": True} if plan.forgetting else {}),
         **({"damage": plan.damage} if plan.damage else {}),
+        **({"calm": True} if plan.calm else {}),
         "mutant": plan.mutant or None,
         "without": list(plan.without),
         "violation": result.violation,
@@ -93,6 +94,7 @@ def _plan(data: object) -> Plan:
         strict=_flag(data, "strict") if "strict" in data else False,
         forgetting=_flag(data, "forgetting") if "forgetting" in data else False,
         damage=_text(data, "damage") if "damage" in data else "",
+        calm=_flag(data, "calm") if "calm" in data else False,
     )
     profiles.check(plan)
     late = [fault for fault in plan.only or () if fault.at_ms >= plan.faults_end_ms]

@@ -13,7 +13,7 @@ from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
 from ringipam.core.peer import Peer
 from ringipam.core.ring.intervals import Intervals
 from ringipam.core.rng import Rng
-from ringipam.core.settings import Settings
+from ringipam.core.settings import AWAKE_MS, Settings
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, parse_address, parse_cidr
 from ringipam.model.config import Init, parse_init
 from ringipam.model.lease import Lease
@@ -23,6 +23,7 @@ from sim.checkers.base import frees, parts, releases
 from sim.checkers.excuses import Doubts
 from sim.world.host import Host
 from sim.world.loop import Loop
+from sim.world.lulls import Lulls
 from sim.world.network import Network
 from sim.world.trace import Trace
 
@@ -104,6 +105,7 @@ class World:
         codec: bool = False,
         quarantine_ms: int = 30_000,
         housekeeping_ms: int = 10_000,
+        awake_ms: int = AWAKE_MS,
         older_ring_ms: int = 0,
         excluded: tuple[Range, ...] = (),
         copies: int = 0,
@@ -162,6 +164,10 @@ class World:
         """In a mixed ring, the core of the other release. Half of the hosts begin with it."""
         self._quarantine_ms = quarantine_ms
         self.housekeeping_ms = housekeeping_ms
+        self._awake_ms = awake_ms
+        self.lulls = Lulls()
+        self.groups_from_ms = 0
+        """Plans that are drawn before this time of the run have no groups."""
         self._older_ring_ms = older_ring_ms
         self._excluded = excluded
         self._open: dict[str, dict[int, Request]] = {}
@@ -300,6 +306,7 @@ class World:
             excluded=self._excluded if ranges == self.founded else (),
             quarantine_ms=self._quarantine_ms,
             housekeeping_ms=self.housekeeping_ms,
+            awake_ms=self._awake_ms,
             older_ring_ms=self._older_ring_ms,
             copies=self.copies,
             boot_id=name,
@@ -314,6 +321,10 @@ class World:
     @property
     def elapsed_ms(self) -> int:
         return self.loop.now - START_MS
+
+    def act_after(self, delay_ms: int, act: Callable[..., object], *args: object) -> None:
+        """Like `loop.after`, for the next action of a user. Users do nothing in a lull."""
+        self.loop.after(self.lulls.postponed(self.elapsed_ms, delay_ms), act, *args)
 
     def run_for(self, ms: int) -> None:
         self.loop.run_until(self.loop.now + ms)

@@ -28,7 +28,7 @@ from ringipam.core.durable import Conflict, Stored
 from ringipam.core.events import Asked, Effect, Event, Received, Reply, Send
 from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
-from ringipam.core.settings import FORGET_FROM, Settings
+from ringipam.core.settings import AWAKE_MS, FORGET_FROM, Settings
 from ringipam.core.wire.codec import decode, encode
 from ringipam.errors import PeerError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
@@ -77,7 +77,7 @@ class ReleasedCore:
         return import_module(f"{self.package}.{name}")
 
     def make_peer(self, settings: Settings, stored: Stored, rng: Rng, now: int) -> ReleasedPeer:
-        settings = replace(settings, forget_from=FORGET_FROM)  # the release knows no other value
+        settings = replace(settings, forget_from=FORGET_FROM, awake_ms=AWAKE_MS)  # it knows no other values
         return ReleasedPeer(self, replace(settings, release=self.version), stored, rng, now)
 
 

@@ -119,7 +119,7 @@ class Platforms:
     def start(self, begin_ms: int, until_ms: int) -> None:
         self._until_ms = self._world.loop.now + until_ms
         for machine in MACHINES * PLATFORMS:
-            self._world.loop.after(begin_ms + self._rng.below(2_000), self._start, machine)
+            self._world.act_after(begin_ms + self._rng.below(2_000), self._start, machine)
 
     def _start(self, machine: str) -> None:
         if self._world.loop.now < self._until_ms:
@@ -127,7 +127,7 @@ class Platforms:
             self._kernels.ask(host, Leases(machine, own=True), partial(self._connect, machine, host))
 
     def _start_later(self, machine: str) -> None:
-        self._world.loop.after(self._rng.below(1_500), self._start, machine)
+        self._world.act_after(self._rng.below(1_500), self._start, machine)
 
     def _connect(self, machine: str, host: str, answer: Answer) -> None:
         if not isinstance(answer, LeaseList | Leased):

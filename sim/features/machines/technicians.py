@@ -38,13 +38,13 @@ class Technicians(Checker):
         self._hurried: set[tuple[str, str]] = set()
         """The hosts and MAC addresses for which `committed` has repeated a command."""
         world.watch(self)
-        world.loop.after(since_ms - world.loop.now, self._go_on)
+        world.act_after(since_ms - world.loop.now, self._go_on)
 
     def _go_on(self) -> None:
         world, rng = self.world, self._rng
         if world.loop.now not in self._time:
             return
-        world.loop.after(1 + rng.below(2 * PAUSE_MS), self._go_on)
+        world.act_after(1 + rng.below(2 * PAUSE_MS), self._go_on)
         if hosts := self._hosts():
             name, number = rng.pick(hosts), rng.pick(list(self._macs))
             if rng.chance(350 if self._macs[number] in self._added else 100):

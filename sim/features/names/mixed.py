@@ -136,7 +136,7 @@ class _People:
                 if rng.chance(600):
                     verb = AddNames(rng.pick(SETS), parse_pattern(rng.pick(PATTERNS)), rng.pick(POOLS), TIMEOUT_MS)
                 send(self._world, host, verb, partial(self._changed, verb))
-            self._world.loop.after(rng.between(200, 1_800), self._operate)
+            self._world.act_after(rng.between(200, 1_800), self._operate)
 
     def _changed(self, verb: Verb, answer: object) -> None:
         if isinstance(answer, dict):
@@ -156,7 +156,7 @@ class _People:
             if rng.chance(400):
                 verb = ClaimName(rng.pick("nnm") + rng.pick("1234"), holder, {}, TIMEOUT_MS)
             send(self._world, host, verb, partial(self._leased, host, holder))
-            self._world.loop.after(LULL_MS if rng.chance(LULLS) else rng.between(200, 1_200), self._use)
+            self._world.act_after(LULL_MS if rng.chance(LULLS) else rng.between(200, 1_200), self._use)
 
     def _leased(self, host: str, holder: str, answer: object) -> None:
         if isinstance(answer, dict):

@@ -53,7 +53,7 @@ class MovingPods(Checker):
         self._last: dict[str, tuple[str, int]] = {}
         """Pod → the host and the address of its last start."""
         for name in NAMES:
-            world.loop.after(begin_ms + self._rng.below(2_000), self._start, name)
+            world.act_after(begin_ms + self._rng.below(2_000), self._start, name)
 
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
@@ -96,7 +96,7 @@ class MovingPods(Checker):
         )
 
     def _added(self, name: str, host: str, container: str, answer: Answer) -> None:
-        rng, after = self._rng, self.world.loop.after
+        rng, after = self._rng, self.world.act_after
         if not isinstance(answer, AllLeased):
             if isinstance(answer, InUseError):
                 self.world.mark(REFUSED)

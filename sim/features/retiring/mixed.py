@@ -56,7 +56,7 @@ class Movers:
         world, rng = self._world, self._rng
         if world.loop.now >= self._until_ms:
             return
-        world.loop.after(1 + rng.below(2 * PAUSE_MS), self.act)
+        world.act_after(1 + rng.below(2 * PAUSE_MS), self.act)
         up = [host for host in world.orders.staying() if host.up and host.peer is not None and host.has_ring]
         for host in rng.shuffled(up)[: 2 if rng.chance(200) else 1]:
             assert host.peer is not None

@@ -90,6 +90,8 @@ class GroupKernels(Kernels):
 
 def _with_groups(rng: Rng, world: World, plan: Plan) -> Plan:
     """A group can have any address, also one that somebody uses."""
+    if world.elapsed_ms < world.groups_from_ms:
+        return plan
     whole = world.address_range
     groups, free = {}, rng.shuffled(range(whole.issuable.start, whole.issuable.end))
     for name in GROUPS:
