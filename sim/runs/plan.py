@@ -61,7 +61,7 @@ class Plan:
 
     @property
     def quiet_ms(self) -> int:
-        """The time before that, in which features are set up. A DHCP server begins only in a cluster that is calm."""
+        """The time before that, in which features are set up. A DHCP server begins only in a cluster without faults."""
         return 16_000 if self.features and self.seed % 7 else 0
 
     @property
