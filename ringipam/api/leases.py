@@ -308,6 +308,8 @@ class FindFamilies(Request[Families], frozen=True):
 
     pool: str
 
+    is_routine = True
+
 
 class AllocateEachFamily(Request[AllLeased], frozen=True):
     """Make one request for each family of the network of its pool. All of them get an address, or none."""
