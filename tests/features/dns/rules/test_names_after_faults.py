@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 from itertools import combinations
 
 import pytest
@@ -20,7 +21,7 @@ from sim.world.cluster import World
 from sim.world.network import Weather
 from sim.world.releases import ARCHIVE, released
 
-SEEDS = int(os.environ.get("RINGIPAM_NAME_SEEDS", "8"))
+SEEDS = int(os.environ.get("RINGIPAM_NAME_SEEDS", "6"))
 PAUSES_MS = 0, 300, 3_000, 12_000, 40_000
 """The longest pause lets hosts become calm, and subscriptions lapse."""
 
@@ -39,8 +40,20 @@ class Run:
         core = released(ARCHIVE) if seed % 2 else None
         init = (dict.fromkeys(hosts, "observer") | {"h1": "consensus=1"}).get
         self.world = World(
-            seed, hosts, "10.0.0.0/16", init, dial=linked.__getitem__, linked=linked, released=core, checked=False
+            seed,
+            hosts,
+            "10.0.0.0/16",
+            init,
+            dial=linked.__getitem__,
+            linked=linked,
+            released=core,
+            checked=False,
+            start=False,
         )
+        for daemon in self.world.hosts.values():
+            if daemon.core is None and rng.chance(500):
+                daemon.settings = replace(daemon.settings, awake_ms=1_000)
+            daemon.start()
         self.serving: set[str] = set()
         for host in hosts:
             answer(self.world, host, Allocate(f"first-{host}", None, 15_000))

@@ -9,11 +9,12 @@ from support.holders import leased
 from support.verbs import answer, cut_off, restart, submit, until
 from support.worlds import with_old_host, world_of
 
-from ringipam.api.leases import Allocate, Release
+from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.members.routing import FLOOD_MAX
 from ringipam.core.timers import SLOW_MS
 from ringipam.features.dns import audience, messages, subscriber
 from ringipam.features.dns.requests import NameContainers, ServeNames, ShowNames
+from sim.measure.mesh import mesh
 from sim.world.cluster import World
 
 DOMAIN = "weave.local"
@@ -91,6 +92,29 @@ def test_a_new_name_costs_each_host_one_message_and_leaves_it_calm() -> None:
     world.run_for(MINUTE_MS - 2_000)
 
     assert received == dict.fromkeys(world.hosts, 4 + 1) | {"h2": 4}
+
+
+@pytest.mark.slow
+def test_among_a_hundred_hosts_only_relays_add_messages() -> None:
+    """Nearly half of the pairs have no link. `-s` shows the counts."""
+    world = mesh(1, 100, 100)
+    world.run_for(3_000)
+    lookups = serve(world)
+    world.run_for(SETTLED_MS)
+    received = counted(world)
+    world.run_for(MINUTE_MS)
+    in_a_minute = received.total()
+
+    began_ms = world.loop.now
+    submit(world, "h2", ClaimAddress("web", world.hosts["h2"].peer.possessed()[0].start + 1, 8, 1_000))
+    until(world, lambda: all(lookup.addresses("web") for lookup in lookups), 2_000, 10)
+    took_ms = world.loop.now - began_ms
+    world.run_for(MINUTE_MS - took_ms)
+    for_the_name = received.total() - 2 * in_a_minute
+
+    print(f"{in_a_minute} messages in a minute at rest; a name takes {for_the_name} messages and {took_ms} ms")
+    assert in_a_minute <= 1.6 * 4 * 100
+    assert for_the_name <= 1.6 * 99
 
 
 @pytest.mark.parametrize("serving", [1, 4, 8], ids=["one has DNS", "half", "all"])
