@@ -44,6 +44,10 @@ HURRY_MS = 100
 PAUSES_MS = (1_000, 2_000, 4_000, 5_000)
 """The pause after the first question without an answer, after the second, and so on. The last pause repeats."""
 PAUSES_AMONG_MANY_MS = (4_000, 8_000, 10_000)
+WAY_AMONG_MANY_MS = 4_000
+"""The longest wait for a link or a known relay. Without them, a question costs some twenty messages."""
+WAY_AFTER_START_MS = 2_000
+"""The same while the questions of containers wait for the names."""
 UNLINKED_AMONG_MANY_MS = 12_000
 """The wait after the end of a link. By then the member is usually linked again or dead, and no relay is needed."""
 REPEAT_RELAYS = 2
@@ -60,6 +64,8 @@ class _Table:
     version: int = 0
     pages: dict[int, NamesPage] = field(default_factory=dict)
     """Those that have arrived of a whole table."""
+    ahead: NamesChanged | None = None
+    """The last change that did not fit. By another relay, it can overtake an answer."""
     due_ms: int = NEVER
     """When to ask next."""
     asked_ms: int = 0
@@ -68,6 +74,8 @@ class _Table:
     """Whether questions carry the hash of all versions. This and the next mark last until an answer."""
     suspects_loss: bool = False
     is_in_reach: bool = False
+    awaits_way: bool = False
+    """Whether the question is due earlier if a relay becomes known."""
     link: int | None = None
 
 
@@ -151,8 +159,8 @@ class Subscriber(Part):
         self._note_complete()
 
     def _hurry(self) -> None:
-        """Questions wait for the names after a start, so each member is asked as soon as it has a link."""
-        for peer in filter(self._links.has_link, self.members.in_reach()):
+        """Questions wait for the names after a start, so each member is asked as soon as a way is known."""
+        for peer in filter(self._router.knows_way, self.members.in_reach()):
             self._look_after(peer)
         self._note_complete()
 
@@ -163,18 +171,19 @@ class Subscriber(Part):
         table = self._tables[peer]
         if not table.is_in_reach:
             table.is_in_reach = True
-            self._doubt(table, self._wait_for_link_ms(peer))
+            table.awaits_way = peer != self.me and self.members.are_many
+            wait_ms = WAY_AMONG_MANY_MS if self.is_complete else WAY_AFTER_START_MS
+            self._doubt(table, wait_ms if table.awaits_way else 0)
         self._follow_link(peer, table)
-        if self.effects.now >= table.due_ms - TICK_MS // 2:
+        if self.effects.now >= table.due_ms - TICK_MS // 2 or (table.awaits_way and self._has_its_way(peer)):
             self._ask(peer, table)
         elif table.due_ms < NEVER:
             self._set_due(table, table.due_ms)
 
-    def _wait_for_link_ms(self, peer: str) -> int:
-        """Among many hosts, a question by relays costs a dozen messages. Most new members soon have a link."""
-        if peer == self.me or not self.members.are_many or self._links.has_link(peer):
-            return 0
-        return PAUSES_AMONG_MANY_MS[0] if self._links.dialler.is_about_to_link(peer) else TICK_MS
+    def _has_its_way(self, peer: str) -> bool:
+        """A starting host asks all members about its history, so relays are usually known soon."""
+        is_link_near = not self._links.has_link(peer) and self._links.dialler.is_about_to_link(peer)
+        return self._router.knows_way(peer) and not is_link_near
 
     def _follow_link(self, peer: str, table: _Table) -> None:
         link = self._links.link_to(peer)
@@ -225,6 +234,7 @@ class Subscriber(Part):
         pauses_ms = PAUSES_AMONG_MANY_MS if self.members.are_many else PAUSES_MS
         self._set_due(table, self.effects.now + pauses_ms[min(table.unanswered, len(pauses_ms) - 1)])
         table.asked_ms = self.effects.now
+        table.awaits_way = False
         table.unanswered += 1
         versions_hash = self.versions_hash() if table.wants_versions else 0
         question = NamesWanted(table.nonce, table.version, self.history.boot, versions_hash, table.suspects_loss)
@@ -259,6 +269,7 @@ class Subscriber(Part):
         if is_current and not change.wants_question:
             self._answered(table, change.subscription)
         else:
+            table.ahead = change
             self._ask_unless_asked(peer, table)
 
     def _take_page(self, peer: str, table: _Table, page: NamesPage) -> None:
@@ -283,7 +294,10 @@ class Subscriber(Part):
         table.unanswered = 0
         table.wants_versions = False
         table.suspects_loss = False
-        if subscription < self.history.boot:
+        ahead, table.ahead = table.ahead, None
+        if ahead is not None and ahead.nonce == table.nonce and ahead.version > table.version:
+            self._doubt(table, 0)
+        elif subscription < self.history.boot:
             self._set_due(table, table.asked_ms + POLL_MS)
         elif table.due_ms < NEVER:
             table.due_ms = NEVER

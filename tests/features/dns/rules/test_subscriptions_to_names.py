@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from typing import Any
 
 import pytest
 from support.holders import leased
@@ -129,6 +130,22 @@ def test_a_lost_push_is_repaired_within_a_minute(serving: int, lost: int) -> Non
     assert not all(lookup.addresses("web") for lookup in lookups)
 
     until(world, lambda: all(lookup.addresses("web") for lookup in lookups), MINUTE_MS - 200, 500)
+
+
+def test_a_push_that_overtakes_the_whole_table_is_fetched_in_the_next_tick() -> None:
+    world, _ = at_rest(3, "h3")
+    send = world.network.send
+
+    def delay_pages(link: int, message: Any) -> None:
+        is_page = isinstance(getattr(message, "body", None), messages.NamesPage)
+        world.loop.after(300 if is_page else 0, send, link, message)
+
+    world.network.send = delay_pages
+    (lookup,) = serve(world, "h1")
+    world.run_for(100)
+    start(world, "h2")
+
+    until(world, lambda: bool(lookup.addresses("web")), 2_000)
 
 
 def test_a_restart_that_one_host_has_missed_is_repaired_within_a_minute(monkeypatch: pytest.MonkeyPatch) -> None:
