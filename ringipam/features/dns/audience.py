@@ -23,7 +23,7 @@ from ringipam.core.timers import TICK_MS
 from ringipam.features.dns.messages import NamesUnwanted
 
 WANTED_MS = 15_000
-"""For so long a host stays in the audience after it has polled, or has become unreachable."""
+"""For so long a host stays in the audience after it has polled, has restarted, or has become unreachable."""
 REMIND_MS = 10_000
 """The pause before each reminder. Most subscribers ask by themselves meanwhile."""
 SILENT_REMINDERS = 3
@@ -118,28 +118,27 @@ class Audience(Part):
     def _review(self) -> None:
         now = self.effects.now
         self._polling_until_ms = {peer: ms for peer, ms in self._polling_until_ms.items() if ms > now}
-        due_ms = min(self._polling_until_ms.values(), default=NEVER)
+        due_ms = NEVER
         witness = self.me if self.me in self._subscriptions else self.next_subscriber()
         for peer, subscription in list(self._subscriptions.items()):
             if peer == self.me:
                 continue
-            if self._has_ended(peer, subscription):
+            if self.members.gone(peer) or subscription.reminders >= REMINDERS_MAX:
                 del self._subscriptions[peer]
+            elif self._links.has_link(peer) and self._links.hello(peer).boot > subscription.start:
+                del self._subscriptions[peer]
+                self._polling_until_ms[peer] = now + WANTED_MS  # the new process should not wait for a new table
             elif not self.members.reachable(peer):
                 due_ms = min(due_ms, self._wait_for_return(peer, subscription))
             elif subscription.is_doubted or (peer == witness and not subscription.is_current):
                 due_ms = min(due_ms, self._remind_if_due(peer, subscription))
-        self._following_up.at(due_ms)
+        self._following_up.at(min((due_ms, *self._polling_until_ms.values())))
         if self._polling_until_ms:
             return
         if not self._subscriptions:
             self._ticking.stop()
         if all(subscription.has_lapsed for subscription in self._subscriptions.values()):
             self._on_empty()
-
-    def _has_ended(self, peer: str, subscription: _Subscription) -> bool:
-        has_restarted = self._links.has_link(peer) and self._links.hello(peer).boot > subscription.start
-        return has_restarted or self.members.gone(peer) or subscription.reminders >= REMINDERS_MAX
 
     def _wait_for_return(self, peer: str, subscription: _Subscription) -> int:
         """Let the subscription of an unreachable host lapse. Returns when to look again."""

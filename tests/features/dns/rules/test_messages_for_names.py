@@ -120,7 +120,7 @@ def test_no_push_to_a_host_that_has_just_stopped_goes_through_all_neighbours() -
     sent = recorded(world, NamesChanged)
 
     world.crash("h1")
-    for number in range(6):
+    for number in range(8):
         world.run_for(publisher.PUSH_MS)
         start(world, "h2", number)
     world.run_for(publisher.PUSH_MS)
@@ -224,4 +224,4 @@ def test_twenty_hosts_join_forty_busy_ones_and_none_is_accused() -> None:
 
     assert all(lookup.addresses(host) for lookup in lookups for host in world.hosts)
     assert not [text for *_, text in world.logged if "cannot be reached" in text]
-    assert len(sent) < 3 * 60 * 59 * 20_000 // subscriber.POLL_MS, "three times the questions of hosts at rest"
+    assert len(sent) < 2 * (60 * 59 - 40 * 39), "two messages for each new subscription"
