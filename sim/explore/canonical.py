@@ -50,6 +50,9 @@ IRRELEVANT = frozenset(
         "_duties",
         "_duties_for",
         "_woke_at",
+        "_changes_seen",
+        "_chosen_among",
+        "_counted_ms",  # only for a calm host, and no host becomes calm here
         "_messages",  # which part handles what
         "_verbs",
         "_parts",

@@ -569,6 +569,8 @@ def settings(world: World, place: int) -> Settings:
         strict_rest_ms=0,
         prefetch=False,
         probe_ms=1_000 if world.restored else NEVER_MS,
+        awake_ms=NEVER_MS,
+        beat_ms=NEVER_MS,
         rumour_ms=NEVER_MS,
         housekeeping_ms=NEVER_MS,
         anti_entropy_ms=world.anti_entropy_ms,
