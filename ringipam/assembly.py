@@ -7,7 +7,7 @@ process: signals, the garbage collector, limits, the log's format, standard outp
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import starmap
@@ -23,11 +23,12 @@ from ringipam.host.upkeep import running
 from ringipam.kernel import advertisements
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.config import Config
-from ringipam.node.clock import next_round_s
 from ringipam.node.environment import Environment
+from ringipam.node.file_changes import FileChanges
 from ringipam.node.node import Node, open_node
 from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
 from ringipam.node.store.store import Store
+from ringipam.node.watches import Watch
 from ringipam.runtimes.cni.service import open_cni
 from ringipam.runtimes.docker.service import NONE, list_networks, open_docker, plugin_socket
 from ringipam.runtimes.names import ContainerNames
@@ -59,10 +60,10 @@ async def open_assembly(
         open_node(config, environment, features=features.rules()) as node,
         open_network(node, journal.recent, is_service=is_service) as host,
         _open_features(host),
-        open_watcher(host.asker, config.watched, config.data_dir) as watcher,
+        open_watcher(host.asker, config.watched, config.data_dir, node.files.until_socket) as watcher,
         _open_cni(host) if serves_cni else nullcontext(()) as cni,
         _open_api(config, host, watcher, cni),
-        open_docker(host.asker, config, host.surroundings.search_on) as docker_notices,
+        open_docker(host.asker, config, host.surroundings.search_on, node.files.until_socket) as docker_notices,
     ):
         node.warning_sources += [watcher.notices, docker_notices, partial(_router_warnings, node)]
         async with running(partial(_tell_left_out, journal)):
@@ -115,7 +116,8 @@ def _with_routes(config: Config) -> Config:
 
 @asynccontextmanager
 async def _open_features(host: Host) -> AsyncIterator[None]:
-    names = ContainerNames(path for path in (host.config.docker_api, *host.config.watched) if path != NONE)
+    sockets = (path for path in (host.config.docker_api, *host.config.watched) if path != NONE)
+    names = ContainerNames(sockets, host.node.files.until_socket)
     host.follow_containers = names.follow
     host.serves_docker = plugin_socket(host.config) != NONE
     host.list_docker_networks = list_networks
@@ -134,6 +136,7 @@ def _open_cni(host: Host) -> AbstractAsyncContextManager[Sequence[Route]]:
         resolver=host.dns,
         warn_by=host.warn_by,
         wait_after_reboot=host.node.wait_after_reboot,
+        files=host.node.files,
     )
 
 
@@ -161,14 +164,16 @@ async def _open_api(config: Config, host: Host, asker: Asker, cni: Sequence[Rout
         running() as nursery,
     ):
         if access.files(config):
-            nursery.start_soon(_reload_credentials, rotated)
+            nursery.start_soon(_reload_credentials, rotated, host.node.files)
         yield
 
 
-async def _reload_credentials(rotated: ReloadedFiles[access.Access]) -> None:
-    while True:
-        await trio.sleep_until(next_round_s(CHECK_INTERVAL_S))
-        await rotated.look(trio.to_thread.run_sync)
+async def _reload_credentials(rotated: ReloadedFiles[access.Access], files: FileChanges) -> None:
+    watch = Watch()
+    with files.watching(rotated.files, watch.wake):
+        while True:
+            await watch.next_round(CHECK_INTERVAL_S)
+            await rotated.look(trio.to_thread.run_sync)
 
 
 def _router_warnings(node: Node) -> list[str]:
@@ -178,6 +183,14 @@ def _router_warnings(node: Node) -> list[str]:
 
 
 async def _tell_left_out(journal: RecentLines) -> None:
+    watch = Watch()
+    token = trio.lowlevel.current_trio_token()
+
+    def wake() -> None:
+        with suppress(trio.RunFinishedError):
+            token.run_sync_soon(watch.wake)
+
+    journal.limit.on_left_out = wake
     while True:
-        await trio.sleep_until(next_round_s(WINDOW_S))
+        await watch.next_round(WINDOW_S)
         journal.write_summaries()

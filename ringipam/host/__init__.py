@@ -11,7 +11,7 @@ It may also define `for_this_host(config)`, which returns the configuration with
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -21,7 +21,7 @@ from ringipam.host.announcements import Announcements
 from ringipam.host.guests import find_offer
 from ringipam.host.journal import Line
 from ringipam.host.presence import Presence
-from ringipam.host.strangers import Surroundings
+from ringipam.host.strangers import RESOLV_CONF, Surroundings
 from ringipam.host.upkeep import logger, running
 from ringipam.kernel.addresses import AddressTable
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
@@ -111,9 +111,10 @@ async def open_network(
     node: Node, log: Sequence[Line] = (), *, only_looks: bool = False, is_service: bool = False
 ) -> AsyncIterator[Host]:
     """Look for strangers, and announce the addresses of features, during the block."""
-    with Netlink() as netlink, Changes(INTERFACES) as changes, Presence() as presence:
+    with Netlink() as netlink, Changes(INTERFACES) as changes, Presence() as presence, ExitStack() as stack:
         host = Host(node, AddressTable(netlink, changes), presence, log)
         host.is_service = is_service
+        stack.enter_context(node.files.watching([RESOLV_CONF], host.surroundings.look_again))
         node.find_offer = partial(find_offer, host)
         async with running() as nursery:
             if host.announcements.is_able:

@@ -52,6 +52,8 @@ class Limit(logging.Filter):
 
     def __init__(self, now_s: Callable[[], float] = monotonic) -> None:
         super().__init__()
+        self.on_left_out: Callable[[], None] | None = None
+        """Called, in any thread, for the first line of a window that is left out."""
         self._now_s = now_s
         self._windows: dict[tuple[str, int, str], _Window] = {}
 
@@ -66,6 +68,8 @@ class Limit(logging.Filter):
         window.last = record
         window.lines += 1
         window.left_out += window.lines > LINES_MAX
+        if window.left_out == 1 and self.on_left_out is not None:
+            self.on_left_out()
         return window.lines <= LINES_MAX
 
     def take_summaries(self, *, all_of_them: bool = False) -> list[logging.LogRecord]:
@@ -87,8 +91,8 @@ class RecentLines(logging.Handler):
     def __init__(self) -> None:
         super().__init__()
         self.recent: deque[Line] = deque(maxlen=RECENT_MAX)
-        self._limit = Limit()
-        self.addFilter(self._limit)
+        self.limit = Limit()
+        self.addFilter(self.limit)
 
     def emit(self, record: logging.LogRecord) -> None:
         number = self.recent[-1].number + 1 if self.recent else 1
@@ -97,7 +101,7 @@ class RecentLines(logging.Handler):
 
     def write_summaries(self, *, all_of_them: bool = False) -> None:
         """Write how many lines were left out in windows that are over, or in all windows."""
-        for record in self._limit.take_summaries(all_of_them=all_of_them):
+        for record in self.limit.take_summaries(all_of_them=all_of_them):
             self.emit(record)
 
 

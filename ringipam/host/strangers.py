@@ -48,6 +48,7 @@ DISTRUST = 8
 """A card that answers for so many of the searched addresses is tested like that."""
 PROXY_S = 10.0
 """For so long, a card that answers for all is not tested again."""
+RESOLV_CONF = Path("/etc/resolv.conf")
 NAME_SERVER = re.compile(r"^[ \t]*nameserver[ \t]+([^\s%]+)", re.MULTILINE)
 
 
@@ -108,6 +109,9 @@ class Surroundings:
             for mac in dict.fromkeys(mac for (*_, mac), answers_all in self._proxies.items() if answers_all)
         ]
         return [*self._announcements.warnings(), *deaf, *proxies]
+
+    def look_again(self) -> None:
+        self._asking.cancel()
 
     def has_looked(self, since_s: float) -> bool:
         """Whether the interfaces were read for the core since this time. If not, that is done soon."""
@@ -276,7 +280,7 @@ class Surroundings:
 
     def _read_routes(self) -> None:
         if trio.current_time() >= self._routes_s:
-            self._routes_s = trio.current_time() + ROUTES_S
+            self._routes_s = trio.current_time() + ROUTES_S - REPEAT_S  # a calm host looks about as often
             self._next_hops = foreign_next_hops(self._table.netlink)
             self._on_link = _on_link(self._table)
 
@@ -405,7 +409,7 @@ def name_servers() -> list[int]:
     """Return the addresses in resolv.conf. Raises OSError in a shortage."""
     found = []
     with unless_short():
-        for text in NAME_SERVER.findall(Path("/etc/resolv.conf").read_text(errors="replace")):
+        for text in NAME_SERVER.findall(RESOLV_CONF.read_text(errors="replace")):
             with suppress(RequestError):
                 found.append(parse_address(text))
     return found

@@ -7,6 +7,9 @@ from collections.abc import Callable
 
 import trio
 
+SLOW_S = 60.0
+"""How often a check is made although no change was reported."""
+
 
 def suspended_s() -> float:
     """Return for how long the host was suspended since its boot.

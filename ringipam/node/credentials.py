@@ -6,15 +6,14 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import trio
-
 from ringipam.errors import RequestError
 from ringipam.log import get_logger
 from ringipam.model.config import Config
 from ringipam.node import tls
-from ringipam.node.clock import next_round_s
 from ringipam.node.environment import InThread
+from ringipam.node.file_changes import FileChanges
 from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
+from ringipam.node.watches import Watch
 
 EXPIRY_WARNING = timedelta(days=30)
 """A certificate causes a warning in its last 30 days, or in the last third of its validity if that is shorter."""
@@ -54,19 +53,23 @@ class Credentials:
             found += permission_warnings(self._config.key, "--key")
         return found
 
-    async def watch(self, in_thread: InThread) -> None:
+    async def watch(self, files: FileChanges, in_thread: InThread) -> None:
         """Reload changed files and log new warnings, until cancelled."""
         logged: list[str] = []
-        while self.pair is not None:
-            warnings = self.warnings()
-            for text in warnings:
-                if text not in logged and text != self._rotated.problem:
-                    logger.warning("%s", text)
-            logged = warnings
-            await trio.sleep_until(next_round_s(CHECK_INTERVAL_S))
-            await self._rotated.look(in_thread)
-            if self._doubt and (pair := self.pair) is not None:  # the clock may have been corrected
-                self._doubt = tls.refusal_reason(pair)
+        watch = Watch()
+        with files.watching(self._rotated.files, watch.wake):
+            while self.pair is not None:
+                warnings = self.warnings()
+                for text in warnings:
+                    if text not in logged and text != self._rotated.problem:
+                        logger.warning("%s", text)
+                logged = warnings
+                if self._doubt:
+                    watch.wake()
+                await watch.next_round(CHECK_INTERVAL_S)
+                await self._rotated.look(in_thread)
+                if self._doubt and (pair := self.pair) is not None:  # the clock may have been corrected
+                    self._doubt = tls.refusal_reason(pair)
 
     def _read(self, replacing: bool) -> tls.Contexts | None:
         pair = tls.contexts(self._config)

@@ -14,17 +14,15 @@ from ringipam.core.durable import Change, PutMeta, Stored
 from ringipam.errors import StoreError
 from ringipam.forks import keep_in_children
 from ringipam.model.config import Config
-from ringipam.node.clock import next_round_s
 from ringipam.node.environment import Environment
+from ringipam.node.file_changes import FileChanges
 from ringipam.node.slowness import Slowness
 from ringipam.node.store.earlier import check_second
 from ringipam.node.store.store import Store
 from ringipam.node.store.writer import Writer, result_of
+from ringipam.node.watches import Watch
 
 T = TypeVar("T")
-
-SLOW_CHECK_S = 2.0
-"""How soon a slow commit is logged."""
 
 
 @asynccontextmanager
@@ -83,33 +81,14 @@ class Disk:
         """Commit, and return when the changes are durable. Raises StoreError."""
         await self._run(lambda: self._store.commit(changes))
 
-    async def watch(self, on_slow: Callable[[float], None]) -> StoreError:
-        """Wait until the database is no longer at its path, and return the error.
-
-        Meanwhile, `on_slow` is called when the disk becomes slow, also if that commit never ends.
-        """
-        errors: list[StoreError] = []
-        intact = trio.CancelScope()
-
-        def verify() -> None:
-            """Runs in the writer's thread, so that it does not wake trio's. A commit checks the files itself."""
-            if (error := result_of(self._store.verify_files)) is not None:
-                errors.append(error)
-                with suppress(trio.RunFinishedError):
-                    self._token.run_sync_soon(intact.cancel)
-
-        self._writer.while_idle = verify
-        try:
-            with intact:
-                commit_s = 0.0
-                while True:
-                    await trio.sleep_until(next_round_s(SLOW_CHECK_S))
-                    before_s, commit_s = commit_s, self.slowness.slow_commit_s
-                    if commit_s and not before_s:
-                        on_slow(commit_s)
-        finally:
-            self._writer.while_idle = None
-        return errors[0]
+    async def displaced(self, files: FileChanges) -> StoreError:
+        """Wait until the database is no longer at its path, and return the error. A commit checks that itself."""
+        watch = Watch()
+        with files.watching(self._store.files, watch.wake, with_content=False):
+            while (error := result_of(self._store.verify_files)) is None:
+                await watch.wait()
+                watch.take()
+        return error
 
     async def load(self) -> Stored:
         """Return the durable state. Raises StoreError."""

@@ -13,7 +13,7 @@ from ringipam.node.environment import InThread
 T = TypeVar("T")
 
 CHECK_INTERVAL_S = 2.0
-"""How often the files are checked. A change is loaded once two checks in a row see the same files."""
+"""How often the files are checked after a change. A change is loaded once two checks in a row see the same files."""
 
 logger = get_logger()
 
@@ -24,7 +24,7 @@ class ReloadedFiles(Generic[T]):
     def __init__(self, what: str, files: Sequence[Path], make: Callable[[bool], T]) -> None:
         """Call `make(replacing)`, which may raise RingIpamError."""
         self._what = what
-        self._files = files
+        self.files = files
         self._make = make
         self._taken = self._seen = list(map(_stamp, files))  # before they are read, so that no change is missed
         self.current = make(False)
@@ -34,7 +34,7 @@ class ReloadedFiles(Generic[T]):
     async def look(self, in_thread: InThread) -> None:
         """Check the files, and load a change once it is complete, as writing several files takes a moment."""
         before = self._seen
-        self._seen = list(map(_stamp, self._files))
+        self._seen = list(map(_stamp, self.files))
         if self._taken == self._seen or before != self._seen:
             return
         self._taken = self._seen

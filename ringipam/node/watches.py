@@ -12,15 +12,27 @@ from math import inf
 import trio
 
 from ringipam.core.peer import Peer
+from ringipam.node.clock import SLOW_S, next_round_s
+
+
+def _nothing(_peer: Peer) -> None:
+    """For a watch that only `wake` changes."""
+
+
+def version_of_leases(peer: Peer) -> object:
+    """Return a value that changes when this host gets or loses a lease."""
+    leases = peer.state.leases
+    return len(leases), leases.last, peer.state.register.puts
 
 
 class Watch:
     """Notices when `read` returns something else. It is called often, so it must be cheap."""
 
-    def __init__(self, read: Callable[[Peer], object]) -> None:
+    def __init__(self, read: Callable[[Peer], object] = _nothing) -> None:
         self._read = read
         self._seen: object = None
         self._has_changed = True
+        self._is_settling = False
         self._waiting = trio.CancelScope()
 
     def look(self, peer: Peer) -> None:
@@ -50,3 +62,14 @@ class Watch:
         """Wait until there is a change to `take`, or until the deadline."""
         with self.until_changed(deadline_s):
             await trio.sleep_forever()
+
+    async def next_round(self, period_s: float) -> None:
+        """Wait for the next round of a periodic check that only a change makes necessary.
+
+        Two rounds follow each change, as the first may see only a part of it. Otherwise there is one in a minute.
+        """
+        if not self._is_settling:
+            await self.wait(next_round_s(SLOW_S))
+        if self._is_settling or self._has_changed:
+            await trio.sleep_until(next_round_s(period_s))
+        self._is_settling = self.take()

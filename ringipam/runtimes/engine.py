@@ -6,10 +6,11 @@ An answer that is not understood in full is an error, as an address that is over
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -95,11 +96,20 @@ class Running(NamedTuple):
     addresses: frozenset[int]
 
 
+UntilSocket = Callable[[Path], Awaitable[None]]
+"""Waits until there is a socket at a path, so that a host without an engine need not try it again and again."""
+
+
+async def at_once(path: Path) -> None:
+    """An `UntilSocket` that does not wait."""
+
+
 class Engine:
     """The engine that answers at the unix socket `path`. Every method raises ApiError."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, until_socket: UntilSocket = at_once) -> None:
         self.path = path
+        self.until_there = partial(until_socket, path)
         self._api = ApiClient(path)
 
     async def identity(self) -> Identity:

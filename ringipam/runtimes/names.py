@@ -18,7 +18,7 @@ from ringipam.kernel.addresses import addresses_behind_veths
 from ringipam.kernel.workers import in_worker
 from ringipam.model.endpoint import Endpoint
 from ringipam.runtimes.apiclient import ApiError
-from ringipam.runtimes.engine import Engine, Running, is_about_health
+from ringipam.runtimes.engine import Engine, Running, UntilSocket, at_once, is_about_health
 
 PAUSE_S = 0.2
 AGAIN_S = 1.0
@@ -34,7 +34,8 @@ Names = Mapping[int, Endpoint]
 
 
 class ContainerNames:
-    def __init__(self, sockets: Iterable[Path]) -> None:
+    def __init__(self, sockets: Iterable[Path], until_socket: UntilSocket = at_once) -> None:
+        self._until_socket = until_socket
         self._sockets = list({os.path.realpath(path): path for path in sockets}.values())
         self._followers: list[_Follower] = []
 
@@ -56,7 +57,7 @@ class ContainerNames:
                 names |= follower.names
             note(names)
 
-        self._followers = [_Follower(Engine(path), note_all) for path in self._sockets]
+        self._followers = [_Follower(Engine(path, self._until_socket), note_all) for path in self._sockets]
         try:
             note_all()
             async with trio.open_nursery() as nursery:
@@ -118,6 +119,8 @@ class _Follower:
                             self._wake_both()
             self._wake_both()
             await trio.sleep(RETRY_S)
+            if not (self.names or self.problem):  # containers can outlive their engine
+                await self.engine.until_there()
 
     def _wake_both(self) -> None:
         self._running_pace.wake()
@@ -137,7 +140,7 @@ class _Follower:
                 self._unhealthy = await self.engine.unhealthy()
             except ApiError:
                 self._unhealthy = self._unhealthy or set()
-                has_failed = True
+                has_failed = os.path.exists(self.engine.path)
             self._publish()
             await self._health_pace.wait(has_failed=has_failed)
 

@@ -17,8 +17,10 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from ringipam import features
 from ringipam.api.cluster import Apply
 from ringipam.api.request import Answer, Verb
+from ringipam.assembly import open_assembly
 from ringipam.features.routes.firewalls import Iptables
 from ringipam.host import open_network
+from ringipam.host.journal import RecentLines
 from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_veth, set_up
@@ -29,7 +31,9 @@ from ringipam.kernel.routes import NetworkChanges, Route, delete_route, put_rout
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import Config
 from ringipam.model.plan import Group, Plan, Pool
+from ringipam.node.environment import Environment
 from ringipam.node.node import Node, open_node
+from ringipam.node.watches import version_of_leases
 
 pytestmark = pytest.mark.root
 
@@ -90,6 +94,70 @@ def test_features_with_nothing_to_do_ask_seldom(host: str, tmp_path: Path) -> No
     assert 1 <= asked["KeepSpares"] <= 8
     assert 1 <= asked["FindRoutes"] <= 16
     assert asked["ReadGroups"] == asked["ShowPlan"] == 0
+
+
+class Steps(trio.abc.Instrument):
+    def __init__(self) -> None:
+        self.of_task: Counter[str] = Counter()
+
+    def before_task_step(self, task: trio.lowlevel.Task) -> None:
+        self.of_task[task.name.rpartition("ringipam.")[2]] += 1
+
+
+@pytest.mark.feature("dns")
+@pytest.mark.feature("virtual")
+def test_no_task_of_a_calm_host_polls(host: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ringipam.features.virtual.host.LEFTOVER_S", -1)  # it does not follow the clock that jumps
+    password = tmp_path / "password"
+    password.write_text("correct horse battery staple")
+    config = Config(
+        str(RANGE),
+        name="h1",
+        listen="127.0.0.1:0",
+        data_dir=tmp_path / "data",
+        socket=tmp_path / "s",
+        password_file=password,
+        routes="direct",
+        dns=True,
+        dns_upstream=("127.0.0.1:5353",),
+        watch=(tmp_path / "podman.sock",),
+        docker_api=tmp_path / "docker.sock",
+        docker_plugin=tmp_path / "plugin.sock",
+    )
+    steps = Steps()
+
+    async def rest() -> None:
+        async with open_assembly(config, Environment(), RecentLines(), is_service=False, serves_cni=True) as whole:
+            await whole.node.allocate("c1")
+            await trio.sleep(120)
+            trio.lowlevel.add_instrument(steps)
+            await trio.sleep(10 * 60)
+            trio.lowlevel.remove_instrument(steps)
+
+    run_in(host, rest)
+
+    # These two look at counters in the same wake-ups. `FileChanges` hears of the mounts of all other tests.
+    counting = {"features.routes.host.RouteKeeper.keep_routes", "features.by_routes.holdings.Holdings.run"}
+    busy = {name: count for name, count in steps.of_task.items() if count > 10 * 8}
+    assert busy.keys() <= {*counting, "node.file_changes.FileChanges.run", "node.driver.Driver.keep_time"}, busy
+    assert 0 < steps.of_task["node.driver.Driver.keep_time"] <= 10 * 25
+
+
+@pytest.mark.feature("virtual")
+@pytest.mark.feature("spares")
+def test_a_calm_host_follows_a_lease_at_once(host: str, tmp_path: Path) -> None:
+    async def allocate() -> None:
+        async with resting(tmp_path, Counter()) as node:
+            watch = node.watch(version_of_leases)
+            await trio.sleep(60)
+            assert node.is_calm
+            for number in range(10):
+                watch.take()
+                await node.allocate(f"new-{number}")
+                with trio.fail_after(0.5):
+                    await watch.wait()
+
+    run_in(host, allocate)
 
 
 @pytest.mark.feature("virtual")

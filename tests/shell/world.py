@@ -17,7 +17,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from hashlib import blake2b
 from pathlib import Path
-from typing import TypeVar, TypeVarTuple
+from typing import NoReturn, TypeVar, TypeVarTuple
 
 import trio
 from memory_sockets import Network
@@ -196,6 +196,11 @@ class WatchedStore(Store):
         return found
 
 
+def no_inotify() -> NoReturn:
+    """The kernel's reports would depend on what else happens on this machine."""
+    raise OSError("there is no inotify")
+
+
 class InlineWriter(Writer):
     """Runs the writer's jobs in a task of the same trio run, with the delays and faults of the host's disk."""
 
@@ -336,6 +341,7 @@ class World:
             suspended_s=lambda: 0.0,
             random_bits=lambda bits: life.host.rng.bits64() >> (64 - bits),
             in_thread=inline,
+            inotify=no_inotify,
             store_type=store_type,
             writer_type=lambda store: InlineWriter(life, store),
         )

@@ -3,23 +3,34 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 
 import trio
 
 from ringipam.api.leases import Leases
 from ringipam.errors import RingIpamError
 from ringipam.features.dns import docker_networks
-from ringipam.features.dns.docker_note import Note, read_note
+from ringipam.features.dns.docker_note import NOTE, Note, read_note
 from ringipam.features.dns.dockerd import CONFIG, NO_API, Settings, bridge_of, read_settings
 from ringipam.features.dns.resolvers import NameServer, name_servers
 from ringipam.host import Host
-from ringipam.host.upkeep import answer_to
+from ringipam.host.upkeep import answer_to, next_change, running
+from ringipam.kernel.netlink import INTERFACES, Changes
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import Cidr
 from ringipam.model.docker import DEFAULT_BRIDGE, NONE
-from ringipam.node.clock import next_round_s
+from ringipam.node.watches import Watch, version_of_leases
 
 LOOK_S = 5.0
+
+
+async def _follow_interfaces(watch: Watch) -> None:
+    """A network of Docker has a bridge, or else its first container brings an interface."""
+    with Changes(INTERFACES) as changes:
+        while True:
+            await next_change(changes)
+            watch.wake()
+            await trio.sleep(LOOK_S)
 
 
 class DockerWatch:
@@ -54,21 +65,32 @@ class DockerWatch:
         return found
 
     async def run(self) -> None:
+        """Look after each change of Docker's settings, of the leases and of the interfaces, until cancelled."""
+        node = self._host.node
+        watch = node.watch(version_of_leases)
+        with node.files.watching([CONFIG.parent, CONFIG, NOTE], watch.wake):
+            async with running(partial(_follow_interfaces, watch)):
+                while True:
+                    if not await self._look():
+                        watch.wake()
+                    await watch.next_round(LOOK_S)
+
+    async def _look(self) -> bool:
+        """Returns False if Docker does not answer."""
         config = self._host.config
-        while True:
-            settings: Settings = {}
-            with suppress(RingIpamError):
-                settings = read_settings(CONFIG)
-                await self._check_lease(bridge_of(settings))
-            asks_us = config.dns_endpoint[0] in (settings.get("dns") or ()) or read_note() is not None
-            networks: list[docker_networks.Network] | None = []
-            if asks_us and config.docker_api != NONE:
-                read = docker_networks.networks_at
-                networks = await in_worker(read, config.docker_api, abandon_on_cancel=True)
-            if networks is not None:
-                self._subnets = [subnet for network in networks for subnet in network.subnets]
-                self._cut_off = docker_networks.cut_off(networks)
-            await trio.sleep_until(next_round_s(LOOK_S))
+        settings: Settings = {}
+        with suppress(RingIpamError):
+            settings = read_settings(CONFIG)
+            await self._check_lease(bridge_of(settings))
+        asks_us = config.dns_endpoint[0] in (settings.get("dns") or ()) or read_note() is not None
+        networks: list[docker_networks.Network] | None = []
+        if asks_us and config.docker_api != NONE:
+            read = docker_networks.networks_at
+            networks = await in_worker(read, config.docker_api, abandon_on_cancel=True)
+        if networks is not None:
+            self._subnets = [subnet for network in networks for subnet in network.subnets]
+            self._cut_off = docker_networks.cut_off(networks)
+        return networks is not None
 
     async def _check_lease(self, block: Cidr | None) -> None:
         node, is_lost = self._host.node, False

@@ -6,14 +6,12 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-import trio
-
 from ringipam.api.leases import Leases
 from ringipam.errors import RingIpamError
-from ringipam.features.podman.networks import HOLDER, stored
+from ringipam.features.podman.networks import DIRECTORY, HOLDER, stored
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, running
-from ringipam.node.clock import next_round_s
+from ringipam.node.watches import version_of_leases
 
 LOOK_S = 5.0
 
@@ -23,10 +21,12 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     latest: list[str] = []
 
     async def keep_looking() -> None:
-        while True:
-            with suppress(RingIpamError):  # the disk fails, or the node is shutting down
-                latest[:] = await warnings(host)
-            await trio.sleep_until(next_round_s(LOOK_S))
+        watch = host.node.watch(version_of_leases)
+        with host.node.files.watching([DIRECTORY, *host.config.watched], watch.wake):
+            while True:
+                with suppress(RingIpamError):  # the disk fails, or the node is shutting down
+                    latest[:] = await warnings(host)
+                await watch.next_round(LOOK_S)
 
     host.warn_by(lambda: latest)
     async with running(keep_looking):

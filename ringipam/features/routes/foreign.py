@@ -2,7 +2,8 @@
 
 A route of ours would cut them off, and end the session of an operator who works from there. The addresses
 come from open connections, name servers and the gateways of other programs' routes. The kernel does not report
-connections, so they are polled. For a while after the ring has changed, they are also checked before each new route.
+connections, so they are polled: on a calm host, only their counters. For a while after the ring has changed, they are
+also checked before each new route.
 """
 
 from __future__ import annotations

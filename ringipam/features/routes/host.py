@@ -34,7 +34,9 @@ from ringipam.features.routes.table import RouteTable, paced
 from ringipam.features.routes.tunnel import TunnelKeeper
 from ringipam.features.routes.tunnel_paths import Paths
 from ringipam.host import Host, Routing
+from ringipam.host.strangers import RESOLV_CONF
 from ringipam.host.upkeep import Problems, running
+from ringipam.kernel.routes import NetworkChanges
 from ringipam.model.address import Cidr
 from ringipam.model.config import parse_endpoint
 from ringipam.node.clock import next_round_s
@@ -119,7 +121,10 @@ class RouteKeeper:
         """Follow the changes that the core or the kernel reports. Compare all routes at first, and then seldom."""
         learned_s = trio.current_time() + LEARN_S
         compare_s = 0.0
-        with self.observers.kernel.listening() as changes:
+        with (
+            self.observers.kernel.listening() as changes,
+            self._host.node.files.watching([RESOLV_CONF], self.observers.on_new_addresses),
+        ):
             while True:
                 now = trio.current_time()
                 is_learning = now < learned_s
@@ -135,10 +140,20 @@ class RouteKeeper:
                         self._forget_the_kernel()
                 next_s = now + self._pause_s(now)
                 if not self._has_news:
-                    with self._news.until_changed(min(compare_s, next_round_s(LOOK_S))):
-                        await trio.lowlevel.wait_readable(changes)
+                    with self._news.until_changed(compare_s):
+                        await self._rest(changes)
                 if trio.current_time() < next_s:
                     await trio.sleep_until(next_s)
+
+    async def _rest(self, changes: NetworkChanges) -> None:
+        """Wait for a notice of the kernel, or for the next round that may find something to do."""
+        while True:
+            with trio.move_on_at(next_round_s(LOOK_S)):
+                await trio.lowlevel.wait_readable(changes)
+                return
+            is_settled = not (self._problems or self._table.is_unfinished or self._has_news)
+            if not (is_settled and self._host.node.is_calm and self.observers.is_foreign_current()):
+                return
 
     def _pause_s(self, now: float) -> float:
         found = self._ring.found

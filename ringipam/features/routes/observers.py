@@ -35,6 +35,7 @@ from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.links import mtu_of
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import ELSEWHERE, PROTOCOL, NetworkChanges, Notices, Way, mtu_towards, way_to
+from ringipam.kernel.sockets import connection_counts
 from ringipam.model.address import Cidr, parse_address
 from ringipam.model.config import parse_endpoint
 from ringipam.server.routes import Asker
@@ -50,12 +51,14 @@ class Observers:
     def __init__(self, host: Host, entries: Entries, on_moved: OnMoved, wake: Callable[[], None]) -> None:
         self.foreign = Foreign(host)
         self.answers = Answers(host.node, entries, on_moved)
-        self.names = Names(self._on_new_addresses)
+        self.names = Names(self.on_new_addresses)
         self.kernel = KernelNetwork(host.table.netlink)
         self._wake = wake
         self._observed: Observed | None = None
         self._observed_at: object = None
         """The `version` of `_observed`."""
+        self._foreign_inputs: object = None
+        """What the last look for foreign addresses has rested on."""
 
     @property
     def version(self) -> object:
@@ -75,9 +78,16 @@ class Observers:
     async def look_for_foreign(self) -> bool:
         """Return whether this host talks to further addresses that routes must leave out. Raises OSError."""
         ranges = self.answers.ring.ranges
+        self._foreign_inputs = self.version, connection_counts()
         return await self.foreign.look(ranges, self.kernel.gateways, lambda: own_side(self.observed()).networks)
 
-    def _on_new_addresses(self) -> None:
+    def is_foreign_current(self) -> bool:
+        """Whether another look would find the same."""
+        counts = connection_counts()
+        return counts is not None and (self.version, counts) == self._foreign_inputs
+
+    def on_new_addresses(self) -> None:
+        """A host or a name server has another address."""
         self.foreign.look_soon()
         self._wake()
 

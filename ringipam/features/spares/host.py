@@ -185,7 +185,7 @@ class SpareKeeper:
                     await trio.sleep(KEEP_S)
                 else:
                     is_busy = self._tests or self._there or self._told is None
-                    await self._plan.wait(next_round_s(IDLE_S if is_busy else ASK_S))
+                    await self._plan.wait(next_round_s(IDLE_S) if is_busy else self._host.node.next_round_s(ASK_S))
 
     async def _keep(self) -> None:
         """Report what became of the places, and make the kernel agree with the answer."""

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 import trio
 
+from ringipam.core.peer import Peer
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.requests import NEIGHBOURS_MAX, Neighbour, ShareNeighbours
 from ringipam.host import Host
@@ -13,6 +14,7 @@ from ringipam.host.announcements import ANNOUNCED_S
 from ringipam.host.upkeep import answer_to, now_s
 from ringipam.kernel.addresses import networks
 from ringipam.kernel.neighbours import neighbours
+from ringipam.model.plan import GROUP_PREFIX
 
 COLLECT_S = 15.0
 """How often the neighbours of this host are read."""
@@ -20,11 +22,17 @@ TELL_ALL_S = 300.0
 """How often the other hosts are told of all of them, not only of new ones."""
 
 
+def version_of_groups(peer: Peer) -> bytes:
+    return peer.shared.hash_of((GROUP_PREFIX,))
+
+
 async def collect_neighbours(host: Host) -> None:
     """Exchange neighbours with the other hosts until cancelled, on the devices that `announcements.devices` names."""
     told: dict[int, bytes] = {}
     tell_all_s = 0.0
+    groups = host.node.watch(version_of_groups)
     while True:
+        groups.take()
         near = {}
         for device in host.announcements.devices:
             with suppress(OSError):  # it is gone
@@ -41,5 +49,6 @@ async def collect_neighbours(host: Host) -> None:
                         near[device].setdefault(address, mac)
         host.announcements.near = near
         await trio.sleep(ANNOUNCED_S[1] / 2)
-        with trio.move_on_after(COLLECT_S):
+        due_s = trio.current_time() + COLLECT_S if near else host.node.next_round_s(COLLECT_S)
+        with groups.until_changed(due_s):
             await host.announcements.wait_for_new()  # the others may have told of further neighbours meanwhile

@@ -14,7 +14,7 @@ import trio
 from ringipam.api.leases import ClaimAddress
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner
-from ringipam.features.virtual.collector import collect_neighbours
+from ringipam.features.virtual.collector import collect_neighbours, version_of_groups
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups, ReadGroups
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, going_on, logger, now_s, running
@@ -33,7 +33,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import address_text
 from ringipam.model.config import Config
 from ringipam.model.health import Event
-from ringipam.model.plan import GROUP_PREFIX, Group
+from ringipam.model.plan import Group
 from ringipam.node.clock import next_round_s
 from ringipam.server.questions import leases_of
 
@@ -74,7 +74,7 @@ class GroupKeeper:
         self._hooks = HookRunner(nursery, self._commands)
         self._groups: Mapping[str, Group] = {}
         self._plan_version = b""
-        self._plan = host.node.watch(lambda peer: peer.shared.hash_of((GROUP_PREFIX,)))
+        self._plan = host.node.watch(version_of_groups)
         self._has_old_plan = True
         self._up: dict[Interface, str] = {}
         """The addresses that are up, and their groups."""
@@ -126,7 +126,7 @@ class GroupKeeper:
     async def _rest(self) -> None:
         """Wait for a group. Until then, there is little to look after."""
         is_busy = self._has_old_plan or now_s() < self._leftover_until_s + RETRY_S
-        await self._plan.wait(next_round_s(RETRY_S if is_busy else CHECK_S))
+        await self._plan.wait(next_round_s(RETRY_S) if is_busy else self._host.node.next_round_s(CHECK_S))
 
     async def _read_groups(self) -> None:
         """Read the groups of the address plan, and begin and end their health checks."""

@@ -111,6 +111,11 @@ class Store:
         """Give the log its full size now. Otherwise each of the next 300 or so commits has to extend the file."""
         self._directory.reserve_log(LOG_SIZE)
 
+    @property
+    def files(self) -> tuple[Path, Path]:
+        """The paths of the database and its log."""
+        return self._directory.database, self._directory.log
+
     def verify_files(self) -> None:
         """Raise StoreError if the database or its log is no longer at its path, because a restart would not find it."""
         if self._directory.displaced():

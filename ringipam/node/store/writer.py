@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
-from queue import Empty, SimpleQueue
+from queue import SimpleQueue
 from time import perf_counter
 from typing import TypeVar
 
@@ -37,8 +37,6 @@ PAUSE_S = 60.0
 PAUSE_GROWTH = 8
 PAUSE_MAX_S = 24 * 3600.0
 """The longest pause. After so long without a stall, the next pause is a first one again."""
-IDLE_S = 0.5
-"""How often `while_idle` is called while there are no jobs."""
 
 
 class Writer:
@@ -49,8 +47,6 @@ class Writer:
     """
 
     def __init__(self, store: Store) -> None:
-        self.while_idle: Callable[[], None] | None = None
-        """Called in the writer's thread, perhaps during `commit_here`. It must not raise."""
         self._store = store
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self._submitted = 0  # jobs; written only by the callers' thread
@@ -97,16 +93,8 @@ class Writer:
         self._thread.join()
 
     def _work(self) -> None:
-        while (job := self._next_job()) is not None:
+        while (job := self._jobs.get()) is not None:
             job()
-
-    def _next_job(self) -> Callable[[], None] | None:
-        while True:
-            try:
-                return self._jobs.get(timeout=IDLE_S)
-            except Empty:
-                if (while_idle := self.while_idle) is not None:
-                    while_idle()
 
     def _commit(self, changes: Sequence[Change], *, is_blocking: bool = False) -> None:
         began = perf_counter()

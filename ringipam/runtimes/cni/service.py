@@ -12,6 +12,7 @@ from ringipam.errors import RingIpamError
 from ringipam.host import Resolver
 from ringipam.log import get_logger
 from ringipam.model.config import Config
+from ringipam.node.file_changes import FileChanges
 from ringipam.runtimes.cni import reaper
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.call import parse_call
@@ -67,6 +68,7 @@ async def open_cni(
     resolver: Resolver | None = None,
     warn_by: Callable[[Callable[[], list[str]]], None] | None = None,
     wait_after_reboot: Callable[[], Awaitable[None]] | None = None,
+    files: FileChanges | None = None,
 ) -> AsyncIterator[tuple[Route, ...]]:
     """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone.
 
@@ -80,7 +82,7 @@ async def open_cni(
     except OSError as error:
         _log.warning("cannot make %s for releases while the daemon is down: %s", directory, error.strerror)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(plugin.tombstones.run)
+        nursery.start_soon(plugin.tombstones.run, files)
         nursery.start_soon(plugin.leftovers.run)
         nursery.start_soon(reaper.Reaper(attachments, config.reap_after_s, check_interval_s).run)
         if warn_by is not None:

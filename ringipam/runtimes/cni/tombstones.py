@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import trio
@@ -18,8 +18,9 @@ import trio
 from ringipam.errors import RingIpamError
 from ringipam.kernel.shortage import SHORTAGES
 from ringipam.log import get_logger
-from ringipam.node.clock import next_round_s
+from ringipam.node.file_changes import FileChanges
 from ringipam.node.store.files import read_file, sync_directory
+from ringipam.node.watches import Watch
 from ringipam.runtimes.cni.errors import IO_FAILURE, TRY_LATER, CniError, one_line
 from ringipam.server.http import BODY_SIZE_MAX
 
@@ -72,18 +73,22 @@ class Tombstones:
             if self._problem is not None:
                 raise self._problem
 
-    async def run(self) -> None:
-        """Carry out new files every few seconds, until cancelled."""
+    async def run(self, files: FileChanges | None = None) -> None:
+        """Carry out new files within a few seconds, until cancelled. Without `files`, the directory is polled."""
         said = ""
-        while True:
-            try:
-                await self.clear()
-                said = ""
-            except CniError as error:
-                if error.message != said:
-                    _log.warning("%s", error.message)
-                said = error.message
-            await trio.sleep_until(next_round_s(CHECK_INTERVAL_S))
+        watch = Watch()
+        with files.watching([self._directory], watch.wake) if files else nullcontext():
+            while True:
+                try:
+                    await self.clear()
+                    said = ""
+                except CniError as error:
+                    if error.message != said:
+                        _log.warning("%s", error.message)
+                    said = error.message
+                if files is None or not self.empty:
+                    watch.wake()
+                await watch.next_round(CHECK_INTERVAL_S)
 
     def _changed_ns(self) -> int:
         try:

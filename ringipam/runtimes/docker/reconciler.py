@@ -83,11 +83,14 @@ class Reconciler:
     async def _look_after_releases(self) -> None:
         """A released address is issued again when its rest ends, and a comparison can wait longer for other hosts."""
         while True:
+            await self._driver.has_released.wait()
             await trio.sleep(LOOK_S)
             # Docker can list an address for ever, in a network of another driver.
             if any(trio.current_time() < since_s + GRACE_S for since_s in self._driver.released.values()):
                 with suppress(ApiError, RingIpamError):  # the next comparison reports it
                     await self._look()
+            else:
+                self._driver.has_released = trio.Event()
 
     async def _compare_regularly(self) -> None:
         while True:
@@ -95,11 +98,14 @@ class Reconciler:
             compared = await self._try_to_compare()
             due = began + (CHECK_INTERVAL_S if compared else RETRY_S)
             while trio.current_time() < due and not self._driver.changed.is_set():
-                with trio.move_on_at(min(due, trio.current_time() + HOLD_S)):
+                with trio.move_on_at(min(due, trio.current_time() + HOLD_S) if self._held else due):
                     await self._driver.changed.wait()
                     await trio.sleep(SOON_S)
                 await self._hold_again()
             self._driver.changed = trio.Event()
+            if not self._concerned:
+                with trio.move_on_after(CHECK_INTERVAL_S):
+                    await self._engine.until_there()
 
     async def _try_to_compare(self) -> bool:
         """Compare once. Returns False if Docker did not answer or not everything could be done."""

@@ -18,7 +18,7 @@ from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.parents import DockerParents
 from ringipam.runtimes.docker.plugin import Plugin
 from ringipam.runtimes.docker.reconciler import DRIVER, Reconciler
-from ringipam.runtimes.engine import Engine
+from ringipam.runtimes.engine import Engine, UntilSocket, at_once
 from ringipam.runtimes.parents import SearchOn, search_nowhere
 from ringipam.server.connection import Endpoint, Server
 from ringipam.server.listener import unix_listener
@@ -56,7 +56,9 @@ async def list_networks(path: Path) -> list[DockerNetwork]:
 
 
 @asynccontextmanager
-async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search_nowhere) -> AsyncIterator[Notices]:
+async def open_docker(
+    asker: Asker, config: Config, search_on: SearchOn = search_nowhere, until_socket: UntilSocket = at_once
+) -> AsyncIterator[Notices]:
     """Serve Docker until the block ends, if the configuration says so or this is the host's main daemon.
 
     Yields a function that returns notices for the operator. Raises StoreError if the socket cannot be opened.
@@ -74,7 +76,7 @@ async def open_docker(asker: Asker, config: Config, search_on: SearchOn = search
         if listener is None:
             yield _no_notices
             return
-        engine = Engine(config.docker_api)
+        engine = Engine(config.docker_api, until_socket)
         parents = DockerParents(engine, (DRIVER, path.stem), search_on) if config.docker_api != NONE else None
         driver = Driver(asker, parents, path)
         await driver.start()

@@ -31,7 +31,7 @@ from ringipam.errors import InUseError, RingIpamError
 from ringipam.log import get_logger
 from ringipam.model.lease import CONTAINER, SHORT_ID_LENGTH, Lease
 from ringipam.runtimes.apiclient import ApiError, RefusedError
-from ringipam.runtimes.engine import CONTAINER_ID, STOPPED, Engine, Identity, State, read_event
+from ringipam.runtimes.engine import CONTAINER_ID, STOPPED, Engine, Identity, State, UntilSocket, at_once, read_event
 from ringipam.runtimes.leases import RuntimeLeases
 from ringipam.runtimes.watch.sightings import FILE, SeenContainers
 from ringipam.server.routes import Asker
@@ -66,13 +66,15 @@ logger = get_logger()
 
 
 @asynccontextmanager
-async def open_watcher(asker: Asker, sockets: Sequence[Path], data_dir: Path) -> AsyncIterator[Watcher]:
+async def open_watcher(
+    asker: Asker, sockets: Sequence[Path], data_dir: Path, until_socket: UntilSocket = at_once
+) -> AsyncIterator[Watcher]:
     """Watch the engines at `sockets`, also those that start later, until the block ends. Never raises.
 
     `data_dir` must exist.
     """
     sightings = await trio.to_thread.run_sync(SeenContainers, data_dir / FILE)
-    watches = [_Watch(asker, Engine(path), sightings) for path in sockets]
+    watches = [_Watch(asker, Engine(path, until_socket), sightings) for path in sockets]
     async with trio.open_nursery() as nursery:
         nursery.start_soon(sightings.keep)
         for watch in watches:
@@ -226,6 +228,8 @@ class _Watch:
             self.notice = notice
             self._has_list = False
             await trio.sleep(RETRY_S)
+            if not notice:
+                await self._engine.until_there()
 
     async def _follow(self) -> None:
         """Watch until the engine is lost, then raise the reason."""
