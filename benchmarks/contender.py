@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 
@@ -49,8 +50,14 @@ class WorkerContender(Contender):
 
 def cpu_s(process: int) -> float:
     """Return the CPU time that all threads of a process have used."""
-    fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
+    return time.clock_gettime(~process << 3 | 2)  # the clock of clock_getcpuclockid(3); /proc rounds to 10 ms
+
+
+def machine_cpu_s() -> float:
+    """Return the CPU time that this machine has used, also in the kernel's timers and interrupts."""
+    _, *columns = Path("/proc/stat").read_text().partition("\n")[0].split()
+    user, nice, system, _, _, interrupts, soft_interrupts = map(int, columns[:7])
+    return (user + nice + system + interrupts + soft_interrupts) / TICKS
 
 
 def resident_bytes(process: int) -> int:

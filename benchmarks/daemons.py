@@ -71,7 +71,7 @@ def listening(directory: Path) -> str:
     raise SystemExit(f"no listening address in {directory / 'log'}")
 
 
-def fill(socket: Path, leases: int) -> None:
+def fill(socket: Path, leases: int, prefix: str = "fill") -> None:
     """Allocate this number of leases from a running daemon, as fast as possible."""
 
     async def main() -> None:
@@ -79,7 +79,7 @@ def fill(socket: Path, leases: int) -> None:
 
             async def worker(number: int) -> None:
                 for index in range(number, leases, 32):
-                    await client.allocate(f"fill-{index}")
+                    await client.allocate(f"{prefix}-{index}")
 
             for number in range(32):
                 nursery.start_soon(worker, number)

@@ -1,35 +1,45 @@
 """Measures a fleet of real daemons that join one by one, lease addresses, rest, and lose two hosts.
 
     python -m benchmarks.fleet [--hosts 40] [--batch 1] [--dns] [--leases 200] [--seconds 30] [--against COMMIT]
-    python -m benchmarks.fleet --hosts 60 --at-once 20 [--batch 1] [--dns] [--against COMMIT]
+    python -m benchmarks.fleet --hosts 20 --dns --serf [--only-rest]
+    python -m benchmarks.fleet --hosts 60 --at-once 20 [--batch 1] [--dns] [--runs 1] [--against COMMIT]
 
 Needs root: each host is a network namespace with a daemon that keeps routes, and all are connected to one switch. Three
-hosts found the ring, and each further one is started when the one before it is ready. CPU time is taken from the
-kernel. With `--against`, the same happens afterwards with the daemons of that commit, as two fleets at once would slow
-each other down.
+hosts found the ring, and each further one is started when an earlier one is ready. CPU time is taken from the kernel.
+With `--against`, the same happens afterwards with the daemons of that commit, as two fleets at once would slow each
+other down.
+
+With `--serf`, encrypted Serf agents first rest on the same hosts. The time of a process leaves out what the kernel does
+for it in the background, such as keep-alives. So the whole machine is measured too, which must be idle otherwise.
 
 With `--at-once`, the last hosts are started together, and only their join is measured. With `--dns`, all hosts serve
-DNS, and each lease has a name.
+DNS, and each lease has a name of its own.
 """
 
 from __future__ import annotations
 
 import argparse
+import compileall
 import json
 import os
+import shutil
 import signal
 import sys
 import tempfile
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import chdir, contextmanager, suppress
 from dataclasses import asdict, dataclass, field, fields
 from functools import partial
 from pathlib import Path
 from statistics import fmean, median
+from typing import Any
 
+from benchmarks import serf
 from benchmarks.commits import source_of
-from benchmarks.contender import cpu_s, resident_bytes
+from benchmarks.contender import cpu_s, machine_cpu_s, resident_bytes
+from benchmarks.daemons import fill
 from benchmarks.figures import percentiles, shown
 from benchmarks.hosts import pid, say
 from ringipam.kernel.routes import PROTOCOL
@@ -49,6 +59,8 @@ ASK_S = 0.1
 """The time between two questions, as each costs a daemon time."""
 SETTLE_S = 10.0
 """The time after each phase in which its last messages are sent. It counts as a part of the phase."""
+CALM_S = 15.0
+"""The further time before a rest is measured, in which hosts become calm. A shorter rest waits only its own length."""
 CALLS = 500
 """The allocations of the caller that goes from host to host."""
 PERIOD_S = 0.1
@@ -63,8 +75,9 @@ NAME = "host-"
 """The prefix of the name that each host leases."""
 
 
-def figure(title: str) -> float:
-    return field(default=0, metadata={"title": title})
+def figure(title: str) -> Any:
+    """A figure is None if it was not measured, or not reached."""
+    return field(default=None, metadata={"title": title})
 
 
 @dataclass(slots=True)
@@ -76,6 +89,10 @@ class Measured:
     ranges: float = figure("ranges in the ring")
     routes: float = figure("routes on a host, at most")
     rest_percent: float = figure("CPU of a host at rest (% of a core)")
+    serf_percent: float = figure("CPU of a Serf agent at rest (% of a core)")
+    serf_ratio: float = figure("a host at rest ÷ a Serf agent")
+    machine_percent: float = figure("CPU of the whole machine at rest, for each host (% of a core)")
+    serf_machine_percent: float = figure("the same with Serf agents")
     memory_mb: float = figure("memory of a daemon, at most (MB)")
     wait_ms: float = figure("wait of a caller that goes from host to host, p95 (ms)")
     steady_ms: float = figure("wait of a caller with ten allocations a second on one host, p95 (ms)")
@@ -86,11 +103,12 @@ class Measured:
 
 @dataclass(slots=True)
 class Crowd:
-    """The join of many hosts at once. A time is None if it was not reached."""
+    """The join of many hosts at once."""
 
     ready_s: float | None = figure(f"all have a lease after (s), within {CROWD_S:.0f}")
     names_s: float | None = figure(f"then all hosts know all names after (s), within {NAMES_S:.0f}; only with --dns")
     cpu_s: float = figure("CPU of an earlier host for the joins (s)")
+    all_cpu_s: float = figure("CPU of all hosts together, with the starts of the new ones (s)")
     accused: float = figure("reports that a running host is unreachable")
 
 
@@ -144,16 +162,19 @@ def launch(hosts: Sequence[Host], options: Sequence[str]) -> None:
 
 
 def grow(newcomers: Sequence[Host], options: Sequence[str], batch: int) -> list[float]:
-    """Start a batch of hosts when the batch before it is ready. Returns the time until each host was ready."""
-    times = []
-    for first in range(0, len(newcomers), batch):
-        begin, hosts = time.monotonic(), newcomers[first : first + batch]
-        launch(hosts, options)
-        for host in hosts:
-            wait(f"{host.name} is ready", partial(is_ready, host))
-            times.append(time.monotonic() - begin)
-            if host.number % 10 == 0:
-                say(f"{host.name} is ready after {times[-1]:.1f} s")
+    """Start the next host whenever fewer than `batch` are getting ready. Returns the time until each was ready."""
+    times: list[float] = []
+    starting: deque[tuple[Host, float]] = deque()
+    waiting = deque(newcomers)
+    while waiting or starting:
+        while waiting and len(starting) < batch:
+            launch([waiting[0]], options)
+            starting.append((waiting.popleft(), time.monotonic()))
+        host, begin = starting.popleft()
+        wait(f"{host.name} is ready", partial(is_ready, host))
+        times.append(time.monotonic() - begin)
+        if host.number % 10 == 0:
+            say(f"{host.name} is ready after {times[-1]:.1f} s")
     return times
 
 
@@ -192,7 +213,7 @@ def join_at_once(hosts: Sequence[Host], options: Sequence[str], batch: int, at_o
         wait(f"{host.name} has a lease", partial(has_leased_its_name, host))
     time.sleep(SETTLE_S)
     say(f"{at_once} hosts join at once")
-    crowd = Crowd(names_s=None)
+    crowd = Crowd()
     with cpu_of(earlier) as spent:
         launch(newcomers, options)
         crowd.ready_s = time_until((partial(has_leased_its_name, host) for host in newcomers), CROWD_S)
@@ -202,26 +223,49 @@ def join_at_once(hosts: Sequence[Host], options: Sequence[str], batch: int, at_o
                 crowd.names_s = time_until((partial(knows_all_names, host) for host in hosts), NAMES_S)
             time.sleep(SETTLE_S)
         crowd.cpu_s = spent()
+    crowd.all_cpu_s = crowd.cpu_s * len(earlier) + sum(cpu_s(pid(host)) for host in newcomers)
     crowd.accused = accusations(hosts)
     return crowd
 
 
 def lease(hosts: Sequence[Host], leases: int, measured: Measured) -> None:
-    """The hosts take turns, as containers start all over a cluster."""
-    say(f"{leases} leases on each host")
+    """One host after the other gets all its leases from many callers, which is the quickest way."""
     with cpu_of(hosts) as spent:
-        for number in range(leases):
-            for host in hosts:
-                host.allocate(f"c{number}", WAIT_S)
+        for host in hosts:
+            fill(host.socket, leases, f"{host.name}-c")
+            if host.number % 20 == 0 or host is hosts[-1]:
+                say(f"{host.number} hosts have {leases} leases each")
         time.sleep(SETTLE_S)
         measured.leases_cpu_s = spent()
 
 
-def rest(hosts: Sequence[Host], seconds: float, measured: Measured) -> None:
+def cost_of_rest(processes: Sequence[int], seconds: float) -> tuple[float, float]:
+    """Return the CPU of an average process, and that of the machine for each process, in per cent of a core."""
     say(f"{seconds:.0f} s of rest")
-    with cpu_of(hosts) as spent:
-        time.sleep(seconds)
-        measured.rest_percent = spent() / seconds * 100
+    time.sleep(min(seconds, CALM_S))
+    before_s = sum(map(cpu_s, processes))
+    machine_before_s = machine_cpu_s()
+    time.sleep(seconds)
+    machine_s = machine_cpu_s() - machine_before_s
+    own_s = sum(map(cpu_s, processes)) - before_s
+    percent = 100 / seconds / len(processes)
+    say(f"a process at rest takes {own_s * percent:.3f} % of a core")
+    return own_s * percent, machine_s * percent
+
+
+def rest_with_serf(hosts: Sequence[Host], seconds: float, measured: Measured) -> None:
+    say(f"{len(hosts)} Serf agents start")
+    with serf.agents(hosts, hosts[:FOUNDERS]) as processes:
+        for host in hosts:
+            wait(f"Serf on {host.name} knows all others", partial(serf.knows_all, host))
+        measured.serf_percent, measured.serf_machine_percent = cost_of_rest(processes, seconds)
+
+
+def rest(hosts: Sequence[Host], seconds: float, measured: Measured) -> None:
+    measured.rest_percent, measured.machine_percent = cost_of_rest(list(map(pid, hosts)), seconds)
+    if measured.serf_percent:
+        measured.serf_ratio = measured.rest_percent / measured.serf_percent
+    measured.accused = accusations(hosts)
     measured.ranges = len(hosts[0].view("ring")["tokens"])
     routes = (run(*host.inside, "ip", "route", "show", "proto", str(PROTOCOL)) for host in hosts)
     measured.routes = max(len(text.splitlines()) for text in routes)
@@ -238,6 +282,7 @@ def call_steadily(host: Host, seconds: float, measured: Measured) -> None:
         times.append(took_s * 1e3)
         time.sleep(max(0.0, PERIOD_S - took_s))
     measured.steady_ms = percentiles(times)["p95"]
+    say(f"their p95 is {measured.steady_ms:.1f} ms; {accusations(host.lab.hosts)} reports of unreachable hosts so far")
 
 
 def call(hosts: Sequence[Host], measured: Measured) -> None:
@@ -275,13 +320,18 @@ def measure(commit: str | None, wanted: argparse.Namespace) -> Measured | Crowd:
         tempfile.TemporaryDirectory(prefix="ringipam-") as directory,
         Lab(Path(directory), wanted.hosts, IPRANGE) as lab,
     ):
+        compileall.compile_dir("ringipam", quiet=2)  # otherwise each daemon may do that
         if wanted.at_once:
             return join_at_once(lab.hosts, options, wanted.batch, wanted.at_once)
         measured = Measured()
+        if wanted.serf:
+            rest_with_serf(lab.hosts, wanted.seconds, measured)
         join(lab.hosts, options, wanted.batch, measured)
         if wanted.leases:
             lease(lab.hosts, wanted.leases, measured)
         rest(lab.hosts, wanted.seconds, measured)
+        if wanted.only_rest:
+            return measured
         call_steadily(lab.hosts[wanted.hosts // 2], wanted.seconds, measured)
         call(lab.hosts, measured)
         lose(lab.hosts, measured)
@@ -294,17 +344,26 @@ def cell(value: float | None) -> str:
     return str(value) if isinstance(value, int) else shown(value)
 
 
-def table(columns: Mapping[str, Measured | Crowd]) -> Iterator[str]:
-    has_ratio = len(columns) == 2
+def table(columns: Mapping[str, Measured | Crowd], *, has_ratio: bool = False) -> Iterator[str]:
+    """The ratio is that of the median of all other columns to the last one."""
     titles = [*columns, "ratio"] if has_ratio else [*columns]
     yield f"| | {' | '.join(titles)} |"
     yield "|---" * (1 + len(titles)) + "|"
     for row in fields(next(iter(columns.values()))):
         values = [getattr(measured, row.name) for measured in columns.values()]
+        if set(values) == {None} and row.name != "ready_s":
+            continue
         cells = list(map(cell, values))
         if has_ratio:
-            cells.append(f"{values[0] / values[1]:.2f}" if values[0] is not None and values[1] else "")
+            *runs, other = values
+            cells.append(f"{median(runs) / other:.2f}" if other and None not in runs else "")
         yield f"| {row.metadata['title']} | {' | '.join(cells)} |"
+
+
+def _end(number: int, _frame: object) -> None:
+    """Unlike the signal itself, this ends the daemons and removes the hosts."""
+    signal.signal(number, signal.SIG_IGN)  # `timeout` sends it twice
+    raise SystemExit(f"ended by {signal.Signals(number).name}")
 
 
 def main() -> None:
@@ -312,9 +371,12 @@ def main() -> None:
     parser.add_argument("--hosts", type=int, default=40, metavar="N", help="how many hosts there are in the end; 40")
     parser.add_argument("--leases", type=int, default=200, metavar="N", help="on each host; 200")
     parser.add_argument("--seconds", type=float, default=30, metavar="S", help="of rest, and of steady calls; 30")
-    parser.add_argument("--batch", type=int, default=1, metavar="N", help="how many hosts are started together; 1")
+    parser.add_argument("--batch", type=int, default=1, metavar="N", help="how many hosts start at a time; 1")
     parser.add_argument("--at-once", type=int, default=0, metavar="N", help="measure only how the last N join together")
     parser.add_argument("--dns", action="store_true", help="all hosts serve DNS")
+    parser.add_argument("--serf", action="store_true", help="compare the CPU at rest with that of Serf agents")
+    parser.add_argument("--only-rest", action="store_true", help="end after the rest")
+    parser.add_argument("--runs", type=int, default=1, metavar="N", help="how many fleets, apart from --against; 1")
     parser.add_argument("--commit", metavar="COMMIT", help="measure this commit instead of the working tree")
     parser.add_argument("--against", metavar="COMMIT", help="measure this commit too")
     parser.add_argument("--json", action="store_true", help="machine-readable")
@@ -323,20 +385,29 @@ def main() -> None:
         parser.error(f"it takes {FOUNDERS + LOST + 1} to {HOSTS_MAX} hosts, and some time of rest")
     if options.batch < 1 or not 0 <= options.at_once <= options.hosts - FOUNDERS:
         parser.error(f"a batch has at least one host, and at most {options.hosts - FOUNDERS} hosts can join at once")
+    if options.runs < 1 or (options.at_once and (options.serf or options.only_rest)):
+        parser.error("it takes at least one run, and --at-once has no rest")
+    if options.serf and not shutil.which(serf.PROGRAM):
+        parser.error("--serf needs the program serf: apt install serf")
     if os.geteuid():
         parser.error("network namespaces need root")
-    commits = [options.commit, options.against] if options.against else [options.commit]
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, _end)
+    title = options.commit or "working tree"
+    commits = {f"{title}, run {index + 1}" if index else title: options.commit for index in range(options.runs)}
+    if options.against:
+        commits[options.against] = options.against
     with source_of(options.against):  # a wrong commit is refused before the first run
         pass
     columns: dict[str, Measured | Crowd] = {}
-    for commit in commits:
-        if columns:  # the second fleet may fail
+    for title, commit in commits.items():
+        if columns:  # the next fleet may fail
             say("\n".join(table(columns)))
-        columns[commit or "working tree"] = measure(commit, options)
+        columns[title] = measure(commit, options)
     if options.json:
         print(json.dumps({title: asdict(measured) for title, measured in columns.items()}, indent=1))
     else:
-        print("\n".join(table(columns)))
+        print("\n".join(table(columns, has_ratio=len(columns) > options.runs)))
 
 
 if __name__ == "__main__":
