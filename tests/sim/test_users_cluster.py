@@ -243,8 +243,10 @@ def test_a_delay_lasts_until_the_next_one_or_the_healing() -> None:
     cluster.delay("300ms")
     assert 0.6 < seconds_of_a_listing(cluster) < 0.7
     cluster.delay(0.1)
+    cluster.advance(1)  # no message overtakes one that is on its way
     assert 0.2 < seconds_of_a_listing(cluster) < 0.3
     cluster.heal()
+    cluster.advance(1)
     assert seconds_of_a_listing(cluster) < 0.1
 
 

@@ -78,11 +78,6 @@ def in_a_band(count: int) -> World:
     return calmed(world)
 
 
-def of_a_hundred() -> World:
-    roster = Roster()
-    return calmed(Site(roster, roster.add(100), 1, "10.32.0.0/16", None, 1).world)
-
-
 def is_dead_everywhere(world: World, host: str) -> Callable[[], bool]:
     lost = world.hosts[host].settings.peer
     others = [name for name in world.hosts if name != host]
@@ -168,12 +163,6 @@ def check_losses(world: World, victims: list[str]) -> None:
 
 def test_all_know_of_a_frozen_daemon_and_of_a_crash() -> None:
     check_losses(calmed(world_of(5)), ["h1", "h3", "h5"])
-
-
-def test_among_a_hundred_all_know_of_a_frozen_daemon_within_15_s_and_of_a_crash_within_10_s() -> None:
-    world = of_a_hundred()
-
-    check_losses(world, list(world.hosts)[::40])
 
 
 def test_a_frozen_daemon_is_found_although_its_watcher_is_frozen_too() -> None:
@@ -268,16 +257,6 @@ def test_among_many_small_changes_reach_all_in_batches_also_without_a_link_to_th
     assert work.sent["Rumour"] == 0
 
 
-def test_among_a_hundred_small_changes_reach_all_within_7_s_for_a_few_messages_a_host() -> None:
-    world = of_a_hundred()
-    world.run_for(SLOW_MS)
-
-    work = check_figures(world, list(world.hosts)[1::2], 7_000)
-
-    assert not work.awake
-    assert work.sent["NewFigures"] < 5 * 100
-
-
 def test_a_calm_host_warns_that_another_has_filled_a_pool() -> None:
     world = world_of(2, address_range="10.0.0.0/24", checked=False)
     answer(world, "h1", Apply(read_plan({"pool": {"small": {"cidr": "10.0.0.32/27"}}})))
@@ -332,3 +311,18 @@ def test_a_calm_host_counts_the_silence_of_its_daemon() -> None:
 
     assert not unleased.near
     assert peer(world, "h1").is_calm
+
+
+# ── at the normal size ───────────────────────────────────────────────────────────────────────────
+
+
+def test_among_a_hundred_figures_take_7_s_a_frozen_daemon_15_s_and_a_crash_10_s() -> None:
+    roster = Roster()
+    world = calmed(Site(roster, roster.add(100), 1, "10.32.0.0/16", None, 1).world)
+    world.run_for(2 * SLOW_MS)  # a host publishes small changes at most once in 55 s
+
+    work = check_figures(world, list(world.hosts)[1::2], 7_000)
+
+    assert not work.awake
+    assert work.sent["NewFigures"] < 5 * 100
+    check_losses(world, list(world.hosts)[::40])
