@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import tomllib
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from ringipam import Client, RequestError
 from ringipam.model.networks import TAG
 from ringipam.model.plan import POOLS_MAX
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
+pytestmark = [pytest.mark.root, pytest.mark.needs("nft")]
 
 TABLE = "inet", "ringipam-6783"
 WAIT_S = 120

@@ -217,3 +217,16 @@ def test_the_table_of_hosts_shows_a_host_without_a_handshake(hosts, networks, pa
     page.goto("about:blank")
     first.cli("tunnels", "off")
     page.errors[:] = [text for text in page.errors if "ERR_NETWORK_CHANGED" not in text]
+
+
+def test_of_thousands_of_networks_those_in_use_are_listed_and_the_filter_finds_the_others(hosts, networks, page):
+    more = {f"a{number}": f"10.44.{number // 16}.{number % 16 * 16}/28" for number in range(4_000)}
+    plan = hosts[0].view("plan")["plan"]
+    send(hosts[0], "PUT", "/v1/plan", plan={kind: plan[kind] | tables for kind, tables in plan_of(more).items()})
+
+    expect(page.locator("#network-list")).to_contain_text(re.compile(r"100 of 4,0\d\d networks are shown"))
+    expect(page.locator("#network-list > [data-key]")).to_have_count(100)
+    expect(network(page, "shop")).to_be_visible()
+    page.locator("#network-filter").fill("a3999")
+    expect(network(page, "a3999")).to_be_visible()
+    expect(page.locator("#pools")).to_contain_text(re.compile(r"100 of 4,0\d\d are shown"))

@@ -22,6 +22,8 @@ import { moment } from "./words.js";
 const RETRY_MS = 2_000;
 /** With the tick that follows, the counts of pools are asked every 4 s, however large the cluster is. */
 const USAGE_MS = 3_500;
+/** The daemon takes about a fiftieth of this to add up a pool. */
+const USAGE_MS_PER_AREA = 5;
 const TICK_MS = 500;
 const RARELY = { pauseMs: 15_000, ageMs: 60_000 };
 
@@ -257,6 +259,9 @@ onNetworkChange(() => {
 addEventListener("resize", redraw);
 document.addEventListener("visibilitychange", poll);
 searchNamesIn(() => ({ hosts: byName(hosts.hosts), areas: usage.answer?.usage ?? [] }));
-setInterval(() => mayAsk() && usage.follow("v1/usage"), TICK_MS);
+setInterval(() => {
+  usage.pauseMs = usage.pauseMsMax = Math.max(USAGE_MS, USAGE_MS_PER_AREA * (usage.answer?.usage.length ?? 0));
+  if (mayAsk()) usage.follow("v1/usage");
+}, TICK_MS);
 useTheme();
 poll();

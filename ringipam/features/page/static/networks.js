@@ -28,6 +28,8 @@ let chosen = null;
 let counts = new Map();
 /** Network → its containers, and the answers that they were made of. */
 const made = new WeakMap();
+/** The networks of an answer → the same in the order of their names. */
+const inOrder = new WeakMap();
 
 export const networkSources = () => [networks, dns, ...leases.values()];
 const hasNetworks = () => counts.size > 0 && networks.failure?.status !== 404;
@@ -36,7 +38,11 @@ export const knownNetworks = () => (hasNetworks() && networks.answer?.networks) 
 export const networkOf = (block) =>
   knownNetworks().find((network) => network.subnets.some((subnet) => Block.parse(subnet).contains(block)));
 
-const sorted = () => knownNetworks().toSorted((one, other) => naturally(one.name, other.name));
+function sorted() {
+  const known = knownNetworks();
+  if (!inOrder.has(known)) inOrder.set(known, known.toSorted((one, other) => naturally(one.name, other.name)));
+  return inOrder.get(known);
+}
 const isUsed = ({ name }) => counts.get(name)?.containers > 0 || counts.get(name)?.blocks > 0;
 const openNames = () =>
   chosen ??
@@ -160,6 +166,8 @@ export function showNetworks({ hosts }) {
   if (!all.length) return show(byId("network-list"));
   const [open, sought] = [openNames(), byId("network-filter").value.trim().toLowerCase()];
   const found = all.filter(({ name }) => open.includes(name) || name.toLowerCase().includes(sought));
+  const rank = (network) => (open.includes(network.name) ? 0 : isUsed(network) ? 1 : 2);
+  const shown = new Set(found.toSorted((one, other) => rank(one) - rank(other)).slice(0, ROWS_MAX));
   const leftOut = networks.answer.left_out;
   const isUncounted = ({ host, ranges }) =>
     ranges.some((share) => share.containers === null) && !leftOut.some((one) => one.host === host);
@@ -175,7 +183,9 @@ export function showNetworks({ hosts }) {
   );
   show(
     byId("network-list"),
-    found.map((network) => networkItem(network, open.includes(network.name), sought)),
+    found.filter((one) => shown.has(one)).map((network) => networkItem(network, open.includes(network.name), sought)),
+    found.length > ROWS_MAX &&
+      h("li", null, note(`${ROWS_MAX} of ${number(found.length)} networks are shown. The filter finds the others.`)),
     !found.length && h("li", null, note("No network matches the filter.")),
   );
 }
