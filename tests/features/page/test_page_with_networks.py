@@ -171,8 +171,8 @@ def test_names_of_containers_stay_text_also_on_a_phone(hosts, networks, page):
     assert page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth")
 
 
-def test_256_networks_with_thousands_of_containers_need_few_requests_and_rows(hosts, networks, page):
-    more = {f"team-{number}": f"10.44.{number}.0/24" for number in range(254)}
+def test_4096_networks_with_thousands_of_containers_need_few_requests_and_rows(hosts, networks, page):
+    more = {f"team-{number}": f"10.44.{number // 16}.{number % 16 * 16}/28" for number in range(4_094)}
     send(hosts[0], "PUT", "/v1/plan", plan=plan_of(SUBNETS | more))
     for first in range(0, 3_000, 1_000):
         numbers = range(first, first + 1_000)
@@ -182,7 +182,9 @@ def test_256_networks_with_thousands_of_containers_need_few_requests_and_rows(ho
     page.reload()
 
     expect(network(page, "shop")).to_contain_text("100 of 3,003 are shown")
-    expect(page.locator("#network-list > li")).to_have_count(256)
+    expect(page.locator("#network-list > [data-key]")).to_have_count(100)
+    expect(page.locator("#network-list")).to_contain_text("100 of 4,096 networks are shown")
+    expect(page.locator("#pools")).to_contain_text("100 of 4,097 are shown")
     for number in range(5):
         network(page, f"team-{number}").get_by_role("button").click()
     expect(page.locator("#network-list [aria-expanded=true]")).to_have_count(4)
@@ -191,6 +193,8 @@ def test_256_networks_with_thousands_of_containers_need_few_requests_and_rows(ho
     page.get_by_label("Filter the networks").fill("JOB-2999")
     expect(page.locator("#network-list tbody th")).to_have_text(["job-2999"])
     expect(page.locator("#network-list > li")).to_have_count(4)
+    page.get_by_label("Filter the networks").fill("team-4093")
+    expect(network(page, "team-4093")).to_be_visible()
 
 
 def test_the_table_of_hosts_shows_a_host_without_a_handshake(hosts, networks, page):
@@ -217,16 +221,3 @@ def test_the_table_of_hosts_shows_a_host_without_a_handshake(hosts, networks, pa
     page.goto("about:blank")
     first.cli("tunnels", "off")
     page.errors[:] = [text for text in page.errors if "ERR_NETWORK_CHANGED" not in text]
-
-
-def test_of_thousands_of_networks_those_in_use_are_listed_and_the_filter_finds_the_others(hosts, networks, page):
-    more = {f"a{number}": f"10.44.{number // 16}.{number % 16 * 16}/28" for number in range(4_000)}
-    plan = hosts[0].view("plan")["plan"]
-    send(hosts[0], "PUT", "/v1/plan", plan={kind: plan[kind] | tables for kind, tables in plan_of(more).items()})
-
-    expect(page.locator("#network-list")).to_contain_text(re.compile(r"100 of 4,0\d\d networks are shown"))
-    expect(page.locator("#network-list > [data-key]")).to_have_count(100)
-    expect(network(page, "shop")).to_be_visible()
-    page.locator("#network-filter").fill("a3999")
-    expect(network(page, "a3999")).to_be_visible()
-    expect(page.locator("#pools")).to_contain_text(re.compile(r"100 of 4,0\d\d are shown"))
