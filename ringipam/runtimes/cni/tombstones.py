@@ -15,6 +15,7 @@ from pathlib import Path
 
 import trio
 
+from ringipam.api.sizes import BODY_SIZE_MAX
 from ringipam.errors import RingIpamError
 from ringipam.kernel.shortage import SHORTAGES
 from ringipam.log import get_logger
@@ -22,7 +23,6 @@ from ringipam.node.file_changes import FileChanges
 from ringipam.node.store.files import read_file, sync_directory
 from ringipam.node.watches import Watch
 from ringipam.runtimes.cni.errors import IO_FAILURE, TRY_LATER, CniError, one_line
-from ringipam.server.http import BODY_SIZE_MAX
 
 PREFIX = "del-"
 BROKEN = "broken-"
