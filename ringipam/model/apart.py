@@ -13,14 +13,15 @@ from msgspec import Struct, convert
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.networks import Network, Networks
-from ringipam.model.plan import POOL_PREFIX, Pool, read_table
+from ringipam.model.plan import Pool, read_table
 
 OF_DOCKER, OF_TENANTS = "docker/networks", "all/tenants"
 """The documents of the settings `[docker.networks]` and `[all.tenants]`."""
 SETTINGS = OF_DOCKER, OF_TENANTS
 TENANT = "tenant"
-DOCUMENTS = *SETTINGS, f"{TENANT}/", POOL_PREFIX
-"""All documents of the plan that decide what is apart."""
+TENANTS = f"{TENANT}/"
+DOCUMENTS = *SETTINGS, TENANTS
+"""The documents of the plan that decide what is apart, beside the pools of tenants."""
 UNNAMED = ""
 """The name of a new block until Docker has told the real name. It equals no other name, not even itself."""
 

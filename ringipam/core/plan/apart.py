@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.members.told import told, told_version
 from ringipam.core.state import State
-from ringipam.model.apart import DOCUMENTS, OF_DOCKER, Apart, docker_names, is_apart, subnets_of_tenants
+from ringipam.model.apart import DOCUMENTS, OF_DOCKER, TENANTS, Apart, docker_names, is_apart, subnets_of_tenants
 from ringipam.model.plan import POOL_PREFIX
 
 DOCKER_NETWORKS = "docker-networks"
@@ -12,7 +12,8 @@ DOCKER_NETWORKS = "docker-networks"
 
 
 def apart_version(state: State) -> object:
-    return state.shared.changes(DOCUMENTS), told_version(state, DOCKER_NETWORKS)
+    pools = state.shared.changes((POOL_PREFIX,)) if state.shared.live(TENANTS) else 0
+    return state.shared.changes(DOCUMENTS), pools, told_version(state, DOCKER_NETWORKS)
 
 
 class CurrentApart:
@@ -24,7 +25,7 @@ class CurrentApart:
 
     def __call__(self, state: State) -> Apart:
         if self._version != (version := (state, apart_version(state))):
-            kinds = (state.shared.live(kind) for kind in DOCUMENTS if kind != POOL_PREFIX)
+            kinds = (state.shared.live(kind) for kind in DOCUMENTS)
             contents = {name: text for kind in kinds for name, text in kind.items()}
             closes_docker = is_apart(contents, OF_DOCKER)
             lists = told(state, DOCKER_NETWORKS) if closes_docker else {}

@@ -45,7 +45,7 @@ class MayKeep:
     def __call__(self, peer: Peer) -> bool:
         if self._plan is not peer.planned.plan:
             self._plan = peer.planned.plan
-            self._has_table = any(name.startswith(f"{KEEP}/") for name in peer.shared.contents)
+            self._has_table = bool(peer.shared.live(f"{KEEP}/"))
         return self._has_table or not peer.state.knows_documents()
 
 

@@ -86,7 +86,7 @@ class SpareKeeper:
         self._host = host
         self._announcements = host.announcements
         self._nursery = nursery
-        self._plan = host.node.watch(lambda peer: peer.planned.plan)
+        self._plan = host.node.watch(lambda peer: (peer.planned.pools.special, peer.planned.plan.group))
         self._sockets: Netlink
         self._places: dict[int, Spare] = {}
         """By first address."""

@@ -146,7 +146,7 @@ class Spares(Part):
             raise NotReadyError("this host may have lost leases of its spare addresses, and waits for them")
         self._note_new_ids()
         can_keep = self.members.me.standing is Standing.MEMBER and not self.history.fenced
-        pools = self.pools.all if can_keep else {}
+        pools = self.pools.special if can_keep else {}
         self._kept = {
             name: (pool, pool.subnet.range)
             for name, pool in pools.items()

@@ -34,7 +34,9 @@ class Directory:
         self._contents = shared.contents
         if self._plan is not peer.planned.plan:
             self._plan = peer.planned.plan
-            found = pools_of_tenants(read_table(shared.contents, TENANT, Tenant), peer.planned.plan.pool, peer.ranges)
+            found = pools_of_tenants(
+                read_table(shared.live(f"{TENANT}/"), TENANT, Tenant), peer.planned.plan.pool, peer.ranges
+            )
             self._tenants = {name: Confinement(name, pools) for name, pools in found.items()}
         return may_miss_revocations(peer)
 

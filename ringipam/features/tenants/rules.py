@@ -117,7 +117,7 @@ class Tokens(Part):
         check_has_ring(self)
         check_is_known(self)
         if wanted.tenant is not None and f"{TENANT}/{wanted.tenant}" not in self.shared.contents:
-            known = read_table(self.shared.contents, TENANT, Tenant)
+            known = read_table(self.shared.live(f"{TENANT}/"), TENANT, Tenant)
             advice = probably_meant(wanted.tenant, known) if known else "add it to the plan with `ringipam apply`"
             raise NotFoundError(f"there is no tenant {wanted.tenant!r}: {advice}")
         self._check_room()
@@ -204,7 +204,7 @@ class Tenants(Part):
     def warnings(self) -> list[str]:
         if self._warned_for is not self.planned.plan:
             self._warned_for = self.planned.plan
-            tenants = read_table(self.shared.contents, TENANT, Tenant)
+            tenants = read_table(self.shared.live(f"{TENANT}/"), TENANT, Tenant)
             self._warnings = [
                 f"the tenant {tenant} cannot use the pool {pool}, which {reason}: correct that with `ringipam apply`"
                 for tenant, pool, reason in withheld(tenants, self.planned.plan.pool, self.ranges.all)

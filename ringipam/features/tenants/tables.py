@@ -45,6 +45,8 @@ def withheld(
     tenants: Mapping[str, Tenant], pools: Mapping[str, Pool], ranges: Sequence[Cidr]
 ) -> Iterator[tuple[str, str, str]]:
     """Yield each tenant that cannot have one of its pools, with the pool and the reason."""
+    if not tenants:
+        return
     users: dict[str, set[str]] = {}
     for tenant, entry in tenants.items():
         for name in entry.pools:

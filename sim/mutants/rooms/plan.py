@@ -12,8 +12,8 @@ TESTED = (
         "design, shared documents",
         "outdated-plans-are-applied",
         "An operator overwrites a plan that was changed since they have seen it.",
-        Edit(Planner.apply, 'if verb.based_on not in ("", self._version()):', "if False:"),
-        Edit(Planner._store, 'if verb.based_on not in ("", self._version()):', "if False:"),
+        Edit(Planner.apply, "if verb.based_on and verb.based_on != self._version():", "if False:"),
+        Edit(Planner._store, "if verb.based_on and verb.based_on != self._version():", "if False:"),
     ),
     caught_by_tests(
         "S37",
@@ -25,13 +25,13 @@ TESTED = (
         "pools",
         "pools-are-open-to-all",
         "A request that names no pool gets an address of one.",
-        Edit(Pools.unavailable, "pool.subnet.range.covers(subnet) and", "True and"),
+        Edit(Pools._closed_in, "pool.subnet.range.covers(subnet) and", "True and"),
     ),
     caught_by_tests(
         "pools",
         "issues-unmanaged-addresses",
         "A host issues addresses of a pool that is managed by hand, or that the pool excludes.",
-        Edit(Pools.unavailable, "spans += pool.never_issued if open_ else", "spans += () if open_ else"),
+        Edit(Pools._closed_in, "spans += pool.never_issued if open_ else", "spans += () if open_ else"),
     ),
     caught_by_tests(
         "pools",
