@@ -86,7 +86,9 @@ class SpareKeeper:
         self._host = host
         self._announcements = host.announcements
         self._nursery = nursery
-        self._plan = host.node.watch(lambda peer: (peer.planned.pools.special, peer.planned.plan.group))
+        self._plan = host.node.watch(
+            lambda peer: (peer.planned.pools.special, peer.planned.pools.closed, peer.planned.plan.group)
+        )
         self._sockets: Netlink
         self._places: dict[int, Spare] = {}
         """By first address."""
