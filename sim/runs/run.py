@@ -163,7 +163,7 @@ class Run:
             for host in world.hosts.values():
                 host.settings = replace(host.settings, forget_from=1)
             for module in modules("deleting"):
-                module.Deleter(world, world.loop.now + plan.quiet_ms + plan.seconds * 800)
+                module.Deleter(world, world.loop.now + plan.users_end_ms)
         if checked and not plan.features:
             world.watch(Marks(world))
 

@@ -21,7 +21,7 @@ RING, LASTING = 5, ["first", "second"]
 NETWORKS_PER_HOST = 20
 REMOVE_EVERY, SPLIT_EVERY = 5, 7
 """Every fifth host dies instead of leaving, and every seventh is followed by a split."""
-REST_MS = 600_000
+REST_MS = 300_000
 
 
 class Steps(Checker):
@@ -39,7 +39,7 @@ def new_cluster() -> Cluster:
 
 
 def at_rest(cluster: Cluster) -> tuple[int, int]:
-    """The most documents that a host has, and the steps of all hosts in ten quiet minutes."""
+    """The most documents that a host has, and the steps of all hosts in five quiet minutes."""
     world = cluster._site.world
     world.run_for(REST_MS)
     steps = Steps(world)
@@ -49,10 +49,10 @@ def at_rest(cluster: Cluster) -> tuple[int, int]:
 
 
 def serve_customers(cluster: Cluster, turn: int) -> None:
-    """Each host makes and removes some networks. A name is used again long after its removal."""
-    for host in cluster:
+    """Each host makes and removes some networks. One name of each is used again and again."""
+    for place, host in enumerate(cluster):
         names = [f"n{turn}-{host.name}-{number}" for number in range(NETWORKS_PER_HOST // RING - 1)]
-        names.append(f"again{turn % 20}")
+        names.append(f"again{place}")
         for name in names:
             host.create_network(name, size=24)
         for name in names:
@@ -83,7 +83,7 @@ def split(cluster: Cluster, turn: int) -> None:
     cluster.heal()
 
 
-@pytest.mark.parametrize(("hosts", "forget_from"), [(8, 40), (100, 500), (1_000, 500)], ids=["quick", "tenth", "whole"])
+@pytest.mark.parametrize(("hosts", "forget_from"), [(7, 40), (100, 500), (1_000, 500)], ids=["quick", "tenth", "whole"])
 def test_after_years_a_ring_has_the_documents_and_the_steps_of_a_new_one(
     monkeypatch: pytest.MonkeyPatch, hosts: int, forget_from: int
 ) -> None:

@@ -23,9 +23,13 @@ class DocumentsOfDeparted:
         self.due = 0
         """How many documents did not have to wait any longer, at the last count."""
 
+    @property
+    def is_behind(self) -> bool:
+        return self._departures != self._members.departures
+
     def follow_members(self) -> None:
         """After a departure, the floor applies to further documents."""
-        if self._departures != self._members.departures:
+        if self.is_behind:
             self._departures = self._members.departures
             self._shared.forget(OF_PEERS)
             self.count()

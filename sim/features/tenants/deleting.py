@@ -25,7 +25,7 @@ class Deleter:
 
     def _pause(self) -> None:
         if self._world.loop.now < self._until_ms:
-            self._world.loop.after(self._rng.between(*PAUSE_MS), self._change)
+            self._world.act_after(self._rng.between(*PAUSE_MS), self._change)
 
     def _change(self) -> None:
         host = self._rng.pick(list(self._world.hosts.values()))

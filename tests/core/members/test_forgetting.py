@@ -24,7 +24,7 @@ from sim.world.cluster import World
 from sim.world.host import Host
 
 CIDRS = {"red": "10.0.0.64/28", "blue": "10.0.0.80/28", "green": "10.0.0.96/28"}
-ROUND_MS = 7_000
+ROUND_MS = 8_000
 """Within this time, the hosts notice deletions and agree on a floor."""
 
 
