@@ -44,13 +44,14 @@ def test_the_parts_of_removed_networks_go_home() -> None:
     world.run_for(30_000)
     before = len(list(world.hosts["h1"].peer.ring.segments()))
 
-    for number in range(20):
-        create(world, f"n{number}", size=22 + number % 5, ipv6=True)
-        world.run_for(300)
+    for number in range(10):
+        subnet = create(world, f"n{number}", size=22 + number % 5, ipv6=True)
+        world.run_for(500)
+        assert len(owners(world, subnet)) == 3
         answer(world, "h2", DeleteNetwork(f"n{number}"))
-    world.run_for(60_000)
+    world.run_for(130_000)
 
-    assert len(list(world.hosts["h1"].peer.ring.segments())) <= before + 2
+    assert len(list(world.hosts["h1"].peer.ring.segments())) == before
 
 
 def test_one_call_makes_both_families_and_one_removes_them() -> None:
