@@ -221,7 +221,7 @@ class Surroundings:
         """Tell the core what is known, and return the addresses to search for."""
         answers, self._answers = self._answers, {}
         verb = self._question(near, answers)
-        with trio.CancelScope() as self._asking:
+        with trio.move_on_at(self._routes_s) as self._asking:
             answer = await answer_to(self._asker, verb)
             self._named = answer.named
             return tuple(answer.search)
@@ -280,7 +280,7 @@ class Surroundings:
 
     def _read_routes(self) -> None:
         if trio.current_time() >= self._routes_s:
-            self._routes_s = trio.current_time() + ROUTES_S - REPEAT_S  # a calm host looks about as often
+            self._routes_s = trio.current_time() + ROUTES_S
             self._next_hops = foreign_next_hops(self._table.netlink)
             self._on_link = _on_link(self._table)
 
