@@ -8,8 +8,10 @@ import secrets
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING
 
-from benchmarks.hosts import Host
+if TYPE_CHECKING:
+    from lab import Host
 
 PROGRAM = "serf"
 JOINED = "EventMemberJoin"

@@ -44,6 +44,17 @@ def test_real_hosts_are_measured_as_a_fleet_in_which_each_has_one_share() -> Non
 
 @pytest.mark.slow
 @pytest.mark.root
+@pytest.mark.needs("serf")
+def test_real_hosts_at_rest_are_measured_beside_serf() -> None:
+    options = "--hosts", "6", "--batch", "3", "--leases", "0", "--seconds", "1", "--serf", "--only-rest"
+    measured = printed("benchmarks.fleet", *options)["working tree"]
+
+    assert measured["serf_ratio"] == pytest.approx(measured["rest_percent"] / measured["serf_percent"])
+    assert min(measured["serf_ratio"], measured["machine_percent"], measured["serf_machine_percent"]) > 0
+
+
+@pytest.mark.slow
+@pytest.mark.root
 @pytest.mark.feature("dns")
 def test_real_hosts_that_join_at_once_are_measured_until_all_know_all_names() -> None:
     measured = printed("benchmarks.fleet", "--hosts", "6", "--at-once", "3", "--dns")["working tree"]

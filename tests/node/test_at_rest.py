@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -28,9 +29,11 @@ from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.opening import Opening
 from ringipam.kernel.routes import NetworkChanges, Route, delete_route, put_route
-from ringipam.model.address import parse_cidr
+from ringipam.kernel.sockets import connected_addresses
+from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.config import Config
 from ringipam.model.plan import Group, Plan, Pool
+from ringipam.node.clock import next_round_s
 from ringipam.node.environment import Environment
 from ringipam.node.node import Node, open_node
 from ringipam.node.watches import version_of_leases
@@ -145,6 +148,30 @@ def test_no_task_of_a_calm_host_polls(host: str, tmp_path: Path, monkeypatch: py
 
 @pytest.mark.feature("virtual")
 @pytest.mark.feature("spares")
+def test_a_calm_host_lists_its_connections_soon_after_a_new_one_and_else_seldom(
+    host: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lists: list[set[int]] = []
+
+    def noted(netlink: Netlink) -> set[int]:
+        lists.append(connected_addresses(netlink))
+        return lists[-1]
+
+    async def connect() -> None:
+        async with resting(tmp_path, Counter()):
+            await trio.sleep(60)
+            await trio.sleep_until(next_round_s(60) + 10)
+            lists.clear()
+            await trio.sleep(30)
+            assert not lists
+            with socket.create_server(("192.168.77.1", 0)) as server, socket.create_connection(server.getsockname()):
+                await trio.sleep(5.5)
+            assert lists == [{parse_address("192.168.77.1")}]
+
+    monkeypatch.setattr("ringipam.features.routes.foreign.connected_addresses", noted)
+    run_in(host, connect)
+
+
 def test_a_calm_host_follows_a_lease_at_once(host: str, tmp_path: Path) -> None:
     async def allocate() -> None:
         async with resting(tmp_path, Counter()) as node:
