@@ -38,7 +38,8 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
 
 def route_inputs(peer: Peer) -> object:
     """Return something that changes when the answer to `FindRoutes` may. The node calls this after most steps."""
-    state, shared, planned = peer.state, peer.shared, peer.planned
+    state, shared = peer.state, peer.shared
+    planned = peer.planned
     leases_matter = state.settings.excluded or planned.pools.all or planned.group_at or planned.pools.retired
     has_unused_range = any(f"{ROUTED}{whole}" not in shared.contents for whole in state.ranges.later)
     return (
