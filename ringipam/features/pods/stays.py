@@ -93,8 +93,10 @@ class Stays:
                 has_moved |= self._read_stay(name)
             has_tables |= name.startswith((f"{KEEP}/", f"{NAMESPACES}/", WHOLE, POOL_PREFIX))
         if has_tables:
-            self.keep = list(read_table(self._shared.contents, KEEP, Keep).values())
-            self.namespaces = list(read_table(self._shared.contents, NAMESPACES, Namespaces).values())
+            is_any = self._shared.live(f"{KEEP}/") or self._shared.live(f"{NAMESPACES}/")
+            contents = self._shared.contents if is_any else {}  # each new network comes by here
+            self.keep = list(read_table(contents, KEEP, Keep).values())
+            self.namespaces = list(read_table(contents, NAMESPACES, Namespaces).values())
         if has_moved:
             self._planned.withhold({at: stay.service.name for at, stay in self.all.items() if not stay.is_forgotten})
 
