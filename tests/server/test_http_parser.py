@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringipam.server.http import BODY_SIZE_MAX, HEAD_SIZE_MAX, Request, RequestParser, Response, render
+from ringipam.api.sizes import BODY_SIZE_MAX, PLAN_SIZE_MAX
+from ringipam.server.http import HEAD_SIZE_MAX, Request, RequestParser, Response, render
 
 PUT = b"PUT /ip/c1/10.32.0.9/12?check-alive=true HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\nabc"
 GET = b"GET /ring HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -146,3 +148,16 @@ def test_an_answer_says_how_long_it_is_and_nothing_else_it_need_not() -> None:
 
 def test_a_request_without_the_host_that_it_is_for_is_refused() -> None:
     assert parsed(b"GET / HTTP/1.1\r\n\r\n")[1]
+
+
+@pytest.mark.parametrize(
+    ("size", "has_room", "fault"),
+    [(PLAN_SIZE_MAX, True, None), (PLAN_SIZE_MAX + 1, True, "4194304 bytes"), (PLAN_SIZE_MAX, False, "try again")],
+)
+def test_only_a_few_plans_at_a_time_may_be_large(size: int, has_room: bool, fault: str | None) -> None:
+    parser = RequestParser(lambda: has_room)
+
+    parser.feed(b"PUT /v1/plan HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size + bytes(size))
+
+    assert len(parser.complete) == (fault is None)
+    assert parser.fault is None if fault is None else fault in parser.fault
