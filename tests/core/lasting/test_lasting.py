@@ -75,16 +75,16 @@ def test_a_user_keeps_the_address_when_its_host_leaves() -> None:
     assert address_of(world, "h3") == lease
 
 
-def test_the_end_of_a_lease_is_known_everywhere_before_the_answer() -> None:
+def test_the_end_of_a_lease_is_sent_to_all_before_the_answer() -> None:
     world = world_of()
     lease = address_of(world, "h1")
 
     released = answer(world, "h2", Release(BOB))
 
     assert released == LeaseList((lease,))
-    known = [host.peer.register.changes[lease.at].held for host in world.hosts.values()]
-    assert known.count(False) >= 3
-    world.run_for(100)
+    assert not any(world.hosts[name].peer.register.changes[lease.at].held for name in ("h1", "h2"))
+    world.run_for(50)  # the time on the way
+    assert not any(host.peer.register.changes[lease.at].held for host in world.hosts.values())
     refusal(world, "h3", Release(BOB), NotFoundError)
     assert answer(world, "h1", Leases(BOB)) == LeaseList(())
 
