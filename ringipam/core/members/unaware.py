@@ -74,7 +74,7 @@ class Unaware(Part):
         Raises RequestError if there is no room for another document.
         """
         known = self._notes.get(name)
-        listed = {*peers, *(known.peers if known else ())}
+        listed = set(peers).union(known.peers if known else ())
         staying = sorted(peer for peer in listed if not self.members.gone(peer))
         while not can_be_listed(staying):
             staying.pop()

@@ -32,8 +32,10 @@ RANGE = "10.32.0.0/16"
 HOSTS, NEWCOMERS = 5, 2
 NAME_MS = 6_000
 """All hosts want the same name for this time."""
-FAULTY_MS, HEALING_MS, TIMEOUT_MS = 60_000, 60_000, 6_000
-MADE, MADE_ALONE, REFUSED = "a network is made", "a network is made without a host", "no network is made"
+FAULTY_MS, HEALING_MS = 60_000, 60_000
+TIMEOUT_MS = 6_000
+MADE, MADE_ALONE = "a network is made", "a network is made without a host"
+REFUSED = "no network is made"
 USED, REMOVED = "a container starts in a network", "a network is removed"
 SITUATIONS = MADE, MADE_ALONE, REFUSED, USED, REMOVED
 

@@ -173,7 +173,7 @@ def test_a_host_that_has_missed_the_table_is_shut_out_too() -> None:
 
 def test_a_pool_issues_nothing_before_its_network_exists_and_another_host_can_finish_it() -> None:
     world = ring()
-    world.ask("h1", CreateNetwork("red"))
+    submit(world, "h1", CreateNetwork("red"))
     until(world, lambda: "pool/red" in documents(world, "h2"), 5_000)
     world.crash("h1")
     world.restart("h1")
