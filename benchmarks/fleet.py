@@ -59,8 +59,10 @@ ASK_S = 0.1
 """The time between two questions, as each costs a daemon time."""
 SETTLE_S = 10.0
 """The time after each phase in which its last messages are sent. It counts as a part of the phase."""
-CALM_S = 15.0
+CALM_S = 30.0
 """The further time before a rest is measured, in which hosts become calm. A shorter rest waits only its own length."""
+PARTS = 3
+"""The progress shows so many parts of a rest. If their figures fall, earlier work was not over."""
 CALLS = 500
 """The allocations of the caller that goes from host to host."""
 PERIOD_S = 0.1
@@ -242,14 +244,17 @@ def lease(hosts: Sequence[Host], leases: int, measured: Measured) -> None:
 def cost_of_rest(processes: Sequence[int], seconds: float) -> tuple[float, float]:
     """Return the CPU of an average process, and that of the machine for each process, in per cent of a core."""
     say(f"{seconds:.0f} s of rest")
+    percent = 100 / seconds / len(processes)
     time.sleep(min(seconds, CALM_S))
     before_s = sum(map(cpu_s, processes))
     machine_before_s = machine_cpu_s()
-    time.sleep(seconds)
+    for _ in range(PARTS):
+        part_s = sum(map(cpu_s, processes))
+        time.sleep(seconds / PARTS)
+        part_s = sum(map(cpu_s, processes)) - part_s
+        say(f"in a part of it, a process takes {part_s * PARTS * percent:.3f} % of a core")
     machine_s = machine_cpu_s() - machine_before_s
     own_s = sum(map(cpu_s, processes)) - before_s
-    percent = 100 / seconds / len(processes)
-    say(f"a process at rest takes {own_s * percent:.3f} % of a core")
     return own_s * percent, machine_s * percent
 
 
