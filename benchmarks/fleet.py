@@ -59,8 +59,8 @@ ASK_S = 0.1
 """The time between two questions, as each costs a daemon time."""
 SETTLE_S = 10.0
 """The time after each phase in which its last messages are sent. It counts as a part of the phase."""
-CALM_S = 30.0
-"""The further time before a rest is measured, in which hosts become calm. A shorter rest waits only its own length."""
+CALM_S = 50.0
+"""The further time before a rest is measured, in which hosts tell their new figures. At most twice the rest."""
 PARTS = 3
 """The progress shows so many parts of a rest. If their figures fall, earlier work was not over."""
 CALLS = 500
@@ -245,7 +245,6 @@ def cost_of_rest(processes: Sequence[int], seconds: float) -> tuple[float, float
     """Return the CPU of an average process, and that of the machine for each process, in per cent of a core."""
     say(f"{seconds:.0f} s of rest")
     percent = 100 / seconds / len(processes)
-    time.sleep(min(seconds, CALM_S))
     before_s = sum(map(cpu_s, processes))
     machine_before_s = machine_cpu_s()
     for _ in range(PARTS):
@@ -263,10 +262,13 @@ def rest_with_serf(hosts: Sequence[Host], seconds: float, measured: Measured) ->
     with serf.agents(hosts, hosts[:FOUNDERS]) as processes:
         for host in hosts:
             wait(f"Serf on {host.name} knows all others", partial(serf.knows_all, host))
+        time.sleep(min(2 * seconds, 2 * SETTLE_S))
         measured.serf_percent, measured.serf_machine_percent = cost_of_rest(processes, seconds)
 
 
 def rest(hosts: Sequence[Host], seconds: float, measured: Measured) -> None:
+    say("the hosts become calm")
+    time.sleep(min(2 * seconds, CALM_S))
     measured.rest_percent, measured.machine_percent = cost_of_rest(list(map(pid, hosts)), seconds)
     if measured.serf_percent:
         measured.serf_ratio = measured.rest_percent / measured.serf_percent
