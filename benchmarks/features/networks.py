@@ -195,8 +195,8 @@ def creations(site: Site, timed: int) -> Figures:
 
 def packets(site: Site, single: Site) -> Figures:
     figures = {}
-    for kind, many, one in ("a first packet", site.first, single.first), ("a later packet", site.later, single.later):
-        turns = [(packet_us(*many), packet_us(*one)) for _ in range(ROUNDS)]
+    for kind, many, alone in ("a first packet", site.first, single.first), ("a later packet", site.later, single.later):
+        turns = [(packet_us(*many), packet_us(*alone)) for _ in range(ROUNDS)]
         figures[f"{kind} (µs)"] = median(own for own, _ in turns)
         figures[f"{kind} ÷ one with a single network"] = median(own / other for own, other in turns)
     return figures

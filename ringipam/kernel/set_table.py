@@ -30,7 +30,8 @@ from ringipam.kernel.rule_changes import RuleChanges, writer_of_elements
 
 BEGIN, END = 0x10, 0x11
 GET_TABLE = 0xA01
-NEW_ELEMENT, GET_ELEMENT, DELETE_ELEMENT = 0xA0C, 0xA0D, 0xA0E
+GET_ELEMENT = 0xA0D
+NEW_ELEMENT, DELETE_ELEMENT = 0xA0C, 0xA0E
 OF_NFTABLES, INET = bytes((0, 0, 0, 10)), bytes((1, 0, 0, 0))
 """struct nfgenmsg, for the ends of a transaction and for its messages."""
 TABLE, SET = 1, 2

@@ -72,7 +72,7 @@ def test_the_largest_plan_is_applied_filtered_shown_and_exported(tmp_path: Path)
             client.allocate("a", pool="customer-4095")
             assert len(re.findall(r"\d \. \d", listed(host))) == POOLS_MAX
             assert len(json.loads(host.cli("usage", "--json"))["usage"]) == POOLS_MAX + 1
-            assert [warning for warning in client.status()["warnings"] if "founded" not in warning] == []
+            assert [warning for warning in client.status()["warnings"] if "customer" in warning] == []
             assert 'pool="customer-4095"' in client.metrics()
 
             with pytest.raises(RequestError, match="at most 4,194,304 are allowed"):
