@@ -99,7 +99,7 @@ def with_a_stale_replica(block: int, *, was_removed: bool = False) -> tuple[Worl
     else:
         spare = lease_for(world, "h2", Allocate(spare_id("ready", 1), None, 5_000, "spare", READY, pool="ready"))
     restart(world, "h2", run_ms=3_000)
-    world.run_for(1_000)  # until the replica has the mark
+    world.run_for(3_000)  # until the replica has the mark
     [stale] = copies_of(world, "h2")
     world.crash(stale)
     world.run_for(20_000)
