@@ -115,9 +115,11 @@ bench: env       ## measure ringipam, other address managers and the machine (do
 campaign: env    ## simulate the strict profile and mixed releases, then report on damage; continues where it stopped
 	@mkdir -p $(STATE)
 	$(PY) -m sim campaign --strict --seeds 0..1999 --log $(STATE)/strict.log --failures sim-failures/strict
+	$(PY) -m sim campaign --strict --calm --forgetting --seeds 0..999 --log $(STATE)/calm.log --failures sim-failures/calm
 	$(PY) -m sim campaign --mixed --faults tier-a --seeds 0..999 --log $(STATE)/mixed.log --failures sim-failures/mixed
 	$(PY) -m sim pods --seeds 0..199
 	$(PY) -m sim guests --seeds 0..199
+	$(PY) -m sim networks --seeds 0..199
 	$(PY) -m sim campaign --damage --seeds 0..299 --log $(STATE)/damage.log --failures sim-failures/damage
 
 mutants: env     ## show which checker catches each broken variant of the core

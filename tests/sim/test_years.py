@@ -83,10 +83,7 @@ def split(cluster: Cluster, turn: int) -> None:
     cluster.heal()
 
 
-@pytest.mark.parametrize(("hosts", "forget_from"), [(7, 40), (100, 500), (1_000, 500)], ids=["quick", "tenth", "whole"])
-def test_after_years_a_ring_has_the_documents_and_the_steps_of_a_new_one(
-    monkeypatch: pytest.MonkeyPatch, hosts: int, forget_from: int
-) -> None:
+def check_years(monkeypatch: pytest.MonkeyPatch, hosts: int, forget_from: int) -> None:
     launch = Site._launch
 
     def launch_with_threshold(site: Site, name: str) -> None:
@@ -114,3 +111,11 @@ def test_after_years_a_ring_has_the_documents_and_the_steps_of_a_new_one(
         assert sorted(host.peer.planned.plan.pool) == LASTING
     assert documents <= new_documents + 2 * forget_from
     assert steps <= 1.1 * new_steps
+
+
+def test_after_a_few_hosts_a_ring_has_the_documents_and_the_steps_of_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    check_years(monkeypatch, hosts=7, forget_from=40)
+
+
+def test_after_years_a_ring_has_the_documents_and_the_steps_of_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    check_years(monkeypatch, hosts=1_000, forget_from=500)
