@@ -36,7 +36,7 @@ from threading import Event
 
 from benchmarks.contender import cpu_s
 from benchmarks.figures import shown
-from ringipam import Client
+from ringipam import Client, NotReadyError
 from ringipam.features.networks.subnet_sets import element
 from ringipam.kernel.namespaces import add_namespace, inside
 from ringipam.kernel.netlink import Netlink, ignoring
@@ -104,11 +104,19 @@ class Site:
         def fill(first: int) -> None:
             with Client(self.hosts[0].socket, timeout=WAIT_S) as client:
                 for number in range(first, networks, FILLERS):
-                    client.create_network(f"n{number}", size=SIZE)
+                    until(f"n{number} is made", partial(self._try_to_create, client, f"n{number}"), WAIT_S)
 
         with ThreadPoolExecutor(FILLERS) as threads:
             list(threads.map(fill, range(self.networks, self.networks + FILLERS)))
         self.networks = max(networks, self.networks)
+
+    def _try_to_create(self, client: Client, name: str) -> bool:
+        try:
+            client.create_network(name, size=SIZE)
+        except NotReadyError as error:
+            print(f"{name}: {error}", file=sys.stderr)
+            return False
+        return True
 
     def create_ms(self) -> float:
         """Make a network, and wait for the filters."""
