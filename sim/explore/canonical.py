@@ -44,14 +44,17 @@ IRRELEVANT = frozenset(
         "_selected",
         "_neighbours",
         "_neighbours_of",
-        "_helping",
         "_by_label",
         "_by_label_for",
         "_duties",
-        "_duties_for",
+        "_duties_at",
+        "_losses",  # only for many members
+        "_out_of_reach",
+        "failed_ms",
         "_woke_at",
         "_changes_seen",
         "_chosen_among",
+        "_chosen_at",
         "_counted_ms",  # only for a calm host, and no host becomes calm here
         "_messages",  # which part handles what
         "_verbs",

@@ -77,6 +77,7 @@ from ringipam.core.wire.members import (
     Health,
     Introduce,
     Introduced,
+    LastLink,
     Member,
     Ping,
     PingRequest,
@@ -85,6 +86,7 @@ from ringipam.core.wire.members import (
     Tunnel,
     UsageFound,
     UsageQuery,
+    Volunteer,
 )
 from ringipam.core.wire.rounds import (
     AskRemoval,
@@ -249,6 +251,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
     Introduced: st.builds(Introduced, peer_ids, digests, counts),
     Ping: st.builds(Ping, counts, positions),
     Ack: st.builds(Ack, counts, positions, counts, st.booleans()),
+    Volunteer: st.builds(Volunteer, some(st.builds(LastLink, peer_ids, counts, st.booleans()))),
     PingRequest: st.builds(PingRequest, counts, peer_ids),
     Offer: st.builds(Offer, some(numbers)),
     Want: st.builds(Want, some(numbers)),

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ringipam.core.members.beats import PROTOCOL, Beats
+from ringipam.core.members.beats import Beats
 from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import NEVER
@@ -66,6 +66,5 @@ class Collector(Part):
         if self._collected:
             self._sending.within()
         batch = NewFigures(tuple(filter(None, map(self.members.get, peers[:BATCH_MAX]))), FIGURES_HOPS_MAX)
-        for neighbour in self._links.neighbours():
-            if self._links.protocol(neighbour) >= PROTOCOL:
-                self.effects.send(neighbour, batch)
+        for neighbour in self._links.upgraded_neighbours():
+            self.effects.send(neighbour, batch)

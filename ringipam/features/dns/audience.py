@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from ringipam.core.gossip.circle import next_after
 from ringipam.core.part import Messages, Part
 from ringipam.core.peer import Peer
 from ringipam.core.settings import NEVER
@@ -74,7 +75,7 @@ class Audience(Part):
         """Return the reachable subscriber that follows this host in the circle of ids, or "" if there is none."""
         subscribers = (peer for peer in self.members.in_reach() if peer in self._subscriptions)
         others = (peer for peer in subscribers if not self.has_lapsed(peer) and peer not in self._polling_until_ms)
-        return min(others, key=lambda peer: (peer < self.me, peer), default="")
+        return next_after(self.me, others)
 
     def asked(self, asker: str, start: int, *, is_current: bool) -> None:
         """A question has arrived. `start` is 0 for a poll, which a subscriber's question becomes at an old relay."""

@@ -26,8 +26,13 @@ class Restarts(Part):
     def _probed(self, sender: str, probe: Ping | Ack) -> None:
         position = probe.position
         if position is not None and position.nonce != self._processes.get(sender) and sender in self.members:
+            self._drop_departed()
             self._processes[sender] = position.nonce
             self._tell(sender, probe)
+
+    def _drop_departed(self) -> None:
+        if len(self._processes) >= self.members.size:
+            self._processes = {peer: nonce for peer, nonce in self._processes.items() if not self.members.gone(peer)}
 
     def _tell(self, sender: str, sign: object) -> None:
         if not self._links.has_link(sender):

@@ -9,7 +9,7 @@ from ringipam.core.members.floor import Floor, remaining_at
 from ringipam.core.members.forgetting import Forgetting
 from ringipam.core.members.gossip import Gossip
 from ringipam.core.members.greetings import Greetings
-from ringipam.core.members.keepers import duties_of
+from ringipam.core.members.keepers import Keepers
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
 from ringipam.core.members.pages import Batches
@@ -389,13 +389,19 @@ TESTED = (
         "S25",
         "dead-member-has-no-keeper",
         "Among many members, nobody dials a dead member before it has formed a second ring.",
-        Edit(duties_of, "closer < KEEPERS", "False"),
+        Edit(Keepers._decide, ">= KEEPERS", ">= 0"),
     ),
     caught_by_tests(
         "S25",
-        "only-peer-is-left-to-keepers",
-        "A host leaves its only PEER to keepers, which may not be able to reach it.",
-        Edit(Dialler._is_left_to_keepers, "> FEW_PEERS", "> 0"),
+        "keeper-has-lost-its-link-earlier",
+        "A host volunteers to dial a dead member that it could not reach while the member was alive.",
+        Edit(Keepers._last_link, " or self.members.heard_ms.get(member.peer, 0) > loss.at_ms", ""),
+    ),
+    caught_by_tests(
+        "S25",
+        "keeper-was-only-dialled",
+        "The only host that can dial a dead member leaves it to hosts that the member has dialled.",
+        Edit(Keepers._rank, "_Contact.HOST if last.has_dialled else _Contact.MEMBER", "_Contact.MEMBER"),
     ),
     caught_by_tests(
         "S25",

@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 
+import pytest
 from support.verbs import answer, lose_disk, until
+from support.worlds import allocate
 
 from ringipam.api.cluster import Prime
 from ringipam.core.events import Dial, Effect, Event
+from ringipam.core.gossip.roster import POSITIONS
 from ringipam.core.members.keepers import KEEPERS
 from ringipam.core.peer import Peer
 from ringipam.model.config import Init, Mode
@@ -28,7 +31,9 @@ class Dials(Checker):
         self.by_host[host.name] += sum(isinstance(effect, Dial) for effect in effects)
 
 
-def formed(dial: Callable[[str], Sequence[str]] | None = None, links: dict[str, list[str]] | None = None) -> World:
+def formed(
+    dial: Callable[[str], Sequence[str]] | None = None, links: dict[str, list[str]] | None = None, can_dial_h1: str = ""
+) -> World:
     """h1 founds the ring. The hosts wait for an older ring as daemons do."""
 
     def init(name: str) -> str:
@@ -40,9 +45,31 @@ def formed(dial: Callable[[str], Sequence[str]] | None = None, links: dict[str, 
         return dial(name) if dial is not None else [other for other in NAMES if other != name]
 
     world = World(1, NAMES, "10.0.0.0/20", init, dial=peers, linked=links, older_ring_ms=5_000, checked=False)
+    if links is not None:
+        world.network.apart = lambda source, target: target not in links[source]
+    if can_dial_h1:
+        world.network.apart = lambda source, target: target == "h1" and source != can_dial_h1
     answer(world, "h1", Prime(10_000))
     world.run_for(4_000)
     return world
+
+
+def fully_linked(names: Sequence[str]) -> dict[str, list[str]]:
+    return {name: [other for other in names if other != name] for name in names}
+
+
+def two_sites() -> World:
+    links = fully_linked(NAMES[:9]) | fully_linked(NAMES[9:])
+    links["h9"].append("h10")
+    links["h10"].append("h9")
+    return formed(links.__getitem__, links)
+
+
+def farthest_behind(world: World, host: str) -> str:
+    """The host that comes last as a keeper of `host`."""
+    roster = peer_of(world, host).state.members.roster
+    places = {name: roster.place_of(peer_of(world, name).state.me) for name in NAMES}
+    return max(NAMES, key=lambda name: (places[name] - places[host]) % POSITIONS.end)
 
 
 def peer_of(world: World, name: str) -> Peer:
@@ -73,15 +100,61 @@ def test_two_hosts_dial_a_dead_member_and_others_take_over_from_them() -> None:
     assert peer_of(world, "h1").cluster in {peer_of(world, name).cluster for name in NAMES[1:] if name not in keepers}
 
 
-def test_s25_a_founder_that_only_one_host_can_reach_forms_no_second_ring() -> None:
-    links = {name: [other for other in NAMES[1:] if other != name] for name in NAMES[1:]} | {"h1": ["h2"]}
+@pytest.mark.parametrize("peers_of_h2", [["h1"], ["h1", "h3", "h4", "h5"]])
+def test_s25_a_founder_that_only_one_host_can_reach_forms_no_second_ring(peers_of_h2: list[str]) -> None:
+    links = fully_linked(NAMES[1:]) | {"h1": ["h2"]}
     links["h2"].append("h1")
-    world = formed(lambda name: ["h1"] if name == "h2" else ["h2"], links)
-    world.network.apart = lambda source, target: target not in links[source]
+    world = formed(lambda name: peers_of_h2 if name == "h2" else ["h2"], links)
 
     comes_back_empty(world)
 
     assert peer_of(world, "h1").cluster == peer_of(world, "h2").cluster
+
+
+def test_s25_hosts_that_have_lost_their_links_to_a_living_founder_are_not_its_keepers() -> None:
+    world = formed()
+    last = farthest_behind(world, "h1")
+    world.network.cut_between(["h1"], [name for name in NAMES[1:] if name != last])
+    world.run_for(10_000)
+
+    comes_back_empty(world)
+
+    assert peer_of(world, "h1").cluster == peer_of(world, last).cluster
+
+
+def test_s25_hosts_that_cannot_dial_a_founder_behind_nat_are_not_its_keepers() -> None:
+    inside = farthest_behind(formed(), "h1")
+    world = formed(lambda name: ["h1"] if name == inside else [inside], can_dial_h1=inside)
+    assert len(peer_of(world, "h1").links.linked()) == len(NAMES) - 1
+
+    comes_back_empty(world)
+
+    assert peer_of(world, "h1").cluster == peer_of(world, inside).cluster
+
+
+def test_the_heal_of_the_only_link_between_two_sites_is_found_within_seconds() -> None:
+    world = two_sites()
+    world.cut("h9", "h10")
+    world.run_for(40_000)
+
+    world.mend("h9", "h10")
+
+    until(world, lambda: all(len(peer_of(world, name).state.members.in_reach()) == 17 for name in NAMES), 8_000, 500)
+
+
+def test_figures_cross_the_only_link_between_two_calm_sites() -> None:
+    world = two_sites()
+    until(world, lambda: all(peer_of(world, name).is_calm for name in NAMES), 60_000, 1_000)
+
+    def is_known_everywhere(host: str) -> bool:
+        state = peer_of(world, host).state
+        records = [peer_of(world, name).state.members.get(state.me) for name in NAMES]
+        return all(record is not None and record.free == state.table.available() for record in records)
+
+    allocate(world, "h3", ["web"])
+    allocate(world, "h14", ["web"])
+
+    until(world, lambda: is_known_everywhere("h3") and is_known_everywhere("h14"), 45_000, 1_000)
 
 
 def test_all_hosts_see_each_other_within_a_second_of_a_heal() -> None:
