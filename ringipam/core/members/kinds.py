@@ -14,7 +14,7 @@ PLAN = "pool/", "group/", SEARCHED
 UNAWARE = "unaware/"
 """The documents that list the members which have missed a network (core/members/unaware.py)."""
 WITH_PLAN = *PLAN, "network/", UNAWARE
-"""What is sent in one step if the plans of two hosts differ. A network's table comes no later than its pool (S50)."""
+"""What is sent in one step if the plans of two hosts differ. A network's table comes no later than its pool (S49)."""
 NAMESAKES = "namesakes/"
 """The documents that list the names that two hosts share."""
 KEPT = "brought/"

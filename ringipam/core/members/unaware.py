@@ -1,4 +1,4 @@
-"""Knows which members have missed a change, until each of them has caught up (safety.md S51).
+"""Knows which members have missed a change, until each of them has caught up (safety.md S50).
 
 A network can be made or removed while a member is silent. That member would give the network's addresses to any
 container, and its filter lets every container through. So the change comes with a note, `unaware/NAME`:

@@ -46,7 +46,7 @@ class SpaceRequest(Body):
     adopted: Added[LeaseId] = ""
     """For a claim: the number of the adopted lease that the sender has stored for the address (safety.md S46)."""
     knows_no_pool: Added[bool] = False
-    """The sender knows no pool at `start`, or with `exact` in all of the range (safety.md S51)."""
+    """The sender knows no pool at `start`, or with `exact` in all of the range (safety.md S50)."""
 
 
 @message(10)

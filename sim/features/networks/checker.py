@@ -1,4 +1,4 @@
-"""Checks on the hosts' disks what keeps the containers of a new network apart (safety.md S50, S51).
+"""Checks on the hosts' disks what keeps the containers of a new network apart (safety.md S49, S50).
 
 No packet is simulated. A host's filter is what its disk says: the networks, and the hosts that it shuts out of them.
 """

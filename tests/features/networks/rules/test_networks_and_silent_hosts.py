@@ -1,4 +1,4 @@
-"""Networks are made, used and removed while hosts are silent (safety.md S50, S51)."""
+"""Networks are made, used and removed while hosts are silent (safety.md S49, S50)."""
 
 from __future__ import annotations
 
