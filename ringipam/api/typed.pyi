@@ -96,8 +96,8 @@ class AsyncMethods:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
         It forms the ring if there is none. Without `subnet`, it raises NotReadyError if silent hosts own half of the
-        range or more, or if a host is silent while one runs release 0.6. Its `details` have the `hosts`, and a `subnet`
-        with which the call would go on.
+        range or more, or if a host is silent while one may run release 0.6. Its `details` have the `hosts`, and a
+        `subnet` with which the call would go on.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.
@@ -640,8 +640,8 @@ class BlockingMethods:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
         It forms the ring if there is none. Without `subnet`, it raises NotReadyError if silent hosts own half of the
-        range or more, or if a host is silent while one runs release 0.6. Its `details` have the `hosts`, and a `subnet`
-        with which the call would go on.
+        range or more, or if a host is silent while one may run release 0.6. Its `details` have the `hosts`, and a
+        `subnet` with which the call would go on.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.

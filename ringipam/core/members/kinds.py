@@ -13,8 +13,12 @@ PLAN = "pool/", "group/", SEARCHED
 """These documents travel together. With only some of them, the addresses of a renamed pool would be free (S40)."""
 UNAWARE = "unaware/"
 """The documents that list the members which have missed a network (core/members/unaware.py)."""
-WITH_PLAN = *PLAN, "network/", UNAWARE
-"""What is sent in one step if the plans of two hosts differ. A network's table comes no later than its pool (S49)."""
+NETWORKS = "network/"
+WITH_PLAN = *PLAN, NETWORKS, UNAWARE, "tenant/"
+"""What is sent in one step if the plans of two hosts differ.
+
+A network's table comes no later than its pool (S49), and a newcomer has a tenant before the tenant's tokens.
+"""
 NAMESAKES = "namesakes/"
 """The documents that list the names that two hosts share."""
 KEPT = "brought/"
@@ -39,7 +43,7 @@ TOLD = "told/"
 MANY = MACHINES, NEEDS, KEPT, FORMER, TWICE, STAYS, TOKEN, TOLD
 """The kinds of documents of which there can be `MACHINES_MAX`."""
 FORGOTTEN = (
-    *("pool/", "group/", ABOUT, WHOLE, "network/", UNAWARE, "tenant/", "keep/", "namespaces/"),
+    *("pool/", "group/", ABOUT, WHOLE, NETWORKS, UNAWARE, "tenant/", "keep/", "namespaces/"),
     *(TOKEN, "names/", STAYS, "pinned/", "grows/"),
 )
 """The kinds whose deletions are forgotten (floor.py). All members need the same list, whatever their features.

@@ -21,13 +21,12 @@ from msgspec.structs import replace
 
 from ringipam.core.members.greetings import is_oldest
 from ringipam.core.members.kinds import UNAWARE
+from ringipam.core.members.latecomers import FILTER_MS, Latecomers
 from ringipam.core.part import Part
 from ringipam.core.state import State
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 
-FILTER_MS = 1_000
-"""How long a member stays listed after it has the change. Its daemon writes the filter meanwhile."""
-DEPARTED_MS = 10_000
+SWEEP_MS = 10_000
 """How often a host looks for notes that list only departed members."""
 CHANGED_MAX = 1_000
 LIST_LENGTH_MAX = DOCUMENT_LENGTH_MAX - 400
@@ -49,8 +48,9 @@ def can_be_listed(peers: Iterable[str]) -> bool:
 
 
 class Unaware(Part):
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, latecomers: Latecomers) -> None:
         super().__init__(state)
+        self._latecomers = latecomers
         self._notes: dict[str, Note] = {}
         self._names: dict[str, set[str]] = {}
         """Peer → the names of the notes that list it."""
@@ -59,12 +59,15 @@ class Unaware(Part):
         self._ready_ms = 0
         """When its daemon has had the time for them."""
         self._looking = self.timers.new(self._look)
-        self._sweeping = self.timers.new(self._sweep, DEPARTED_MS, slows=True)
+        self._sweeping = self.timers.new(self._sweep, SWEEP_MS, slows=True)
         self.shared.follow(UNAWARE, self._read)
+        self.members.on_new.append(lambda peer: latecomers.add(peer, self._notes))
 
     def missed_by(self, peer: str) -> Collection[str]:
         """The names of the notes that list a peer. Release 0.6 would never strike itself off, so it does not count."""
-        names = self._names.get(peer, ())
+        names: Collection[str] = self._names.get(peer, ())
+        if late := self._latecomers.missed.get(peer):
+            names = late.union(names)
         member = self.members.get(peer) if names else None
         return () if member is not None and is_oldest(member.release) else names
 
@@ -75,13 +78,20 @@ class Unaware(Part):
         """
         known = self._notes.get(name)
         listed = set(peers).union(known.peers if known else ())
-        staying = sorted(peer for peer in listed if not self.members.gone(peer))
-        while not can_be_listed(staying):
-            staying.pop()
+        staying = self._to_list(listed)
         if staying:
             version = self.shared.documents[document][0]
-            note = Note(known.serial + 1 if known else 1, document, version.writer, version.number, tuple(staying))
+            note = Note(known.serial + 1 if known else 1, document, version.writer, version.number, staying)
             self.shared.change({UNAWARE + name: _text(note)})
+
+    def _to_list(self, peers: Iterable[str]) -> tuple[str, ...]:
+        """The peers that have not departed, as far as a note has room for them."""
+        staying = sorted(peer for peer in peers if not self.members.gone(peer))
+        if not can_be_listed(staying):
+            self.effects.log("info", "too many hosts have missed a network: some of them are not kept out of it")
+        while not can_be_listed(staying):
+            staying.pop()
+        return tuple(staying)
 
     def _read(self, document: str) -> None:
         name = document.removeprefix(UNAWARE)
@@ -101,7 +111,7 @@ class Unaware(Part):
         if self.me in self._names:
             self._looking.within()
         if self._notes:
-            self._sweeping.within(DEPARTED_MS)
+            self._sweeping.within(SWEEP_MS)
 
     # ── the end of a note ────────────────────────────────────────────────────────────────────────
 
@@ -126,10 +136,8 @@ class Unaware(Part):
         )
 
     def _without_this_host(self, note: Note) -> str:
-        peers = [peer for peer in note.peers if peer != self.me and not self.members.gone(peer)]
-        while not can_be_listed(peers):  # several versions can list more than one has room for
-            peers.pop()
-        return _text(replace(note, peers=tuple(peers))) if peers else ""
+        peers = self._to_list(peer for peer in note.peers if peer != self.me)
+        return _text(replace(note, peers=peers)) if peers else ""
 
     def _sweep(self) -> None:
         """Delete the notes that list nobody, or only departed members. One host is enough for that."""

@@ -10,7 +10,7 @@ from ringipam.core.part import Part
 from ringipam.errors import FencedError
 from ringipam.features.networks.requests import NetworkReport
 from ringipam.model.address import Cidr
-from ringipam.model.networks import NETWORK, Network
+from ringipam.model.networks import NETWORK, NEW, Network
 from ringipam.model.plan import Plan, Pool
 
 IPV6 = ".v6"
@@ -27,6 +27,11 @@ def ipv6_pool(network: str) -> str:
 
 def pool_documents(subnets: Mapping[str, Cidr], tag: str) -> dict[str, str]:
     return Plan({name: Pool(str(subnet), hosts=(tag,)) for name, subnet in subnets.items()}).documents()
+
+
+def is_closed(text: str) -> bool:
+    """Whether the document of a pool is that of a network which is not made yet."""
+    return f'"{NEW}"' in text
 
 
 def table_name(network: str) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from contextlib import ExitStack, suppress
 
 from ringipam.features.networks.filter import Filter
-from ringipam.features.networks.subnet_sets import SubnetSet, element, keys_of, sets_of
+from ringipam.features.networks.subnet_sets import ShutOut, SubnetSet, element, keys_of
 from ringipam.kernel.own_table import OwnTable
 from ringipam.kernel.set_table import SetTable
 from ringipam.kernel.workers import in_worker
@@ -27,6 +27,7 @@ class FilterTable(ExitStack):
         """The chains in the kernel, or None if they are not known."""
         self._sets: Collection[SubnetSet] = ()
         self._networks = Networks()
+        self._shut_out: set[ShutOut] = set()
 
     def listed(self) -> str:
         """Return how `nft` shows the table, without the elements of named sets. Blocks."""
@@ -38,11 +39,13 @@ class FilterTable(ExitStack):
         known = self._rules
         self._rules = None
         rules = base.rules(self._sets) + further
-        if not (is_intact and rules == known and await self._change_elements(base.networks)):
+        shut_out = base.shut_out_keys()
+        if not (is_intact and rules == known and await self._change_elements(base.networks, shut_out)):
             self._sets = await in_worker(self._write, self._open(), base, further)
             rules = base.rules(self._sets) + further
         self._rules = rules
         self._networks = base.networks
+        self._shut_out = shut_out
         if not rules:
             self.close()
             self.changes = None
@@ -53,12 +56,14 @@ class FilterTable(ExitStack):
 
     def _write(self, table: SetTable, base: Filter, further: str) -> Collection[SubnetSet]:
         table.write(base.chain() + further)
-        return tuple(sets_of(base.networks))
+        return tuple(base.sets())
 
-    async def _change_elements(self, networks: Networks) -> bool:
+    async def _change_elements(self, networks: Networks, shut_out: set[ShutOut]) -> bool:
         """Returns whether that was enough."""
         old = set(keys_of(self._networks.unlike(networks)))
         new = set(keys_of(networks.unlike(self._networks)))
+        old.update(self._shut_out - shut_out)
+        new.update(shut_out - self._shut_out)
         if old == new:
             return True
         if self.changes and all(SubnetSet.of(key) in self._sets for key in new):

@@ -1,27 +1,29 @@
 """Deletes a network whose caller has found it empty on the hosts that answer (`RemoveNetwork`).
 
 A silent host can have a container only at an address that it owns. So it does not matter if the hosts that answer
-possess all of the network. While a member runs release 0.6, all hosts must answer.
+possess all of the network. While a member may run release 0.6, all hosts must answer.
+
+A creation that was interrupted leaves closed pools and no table. They count as a network without subnets.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 
 from ringipam.core.learning import OnceLearned
 from ringipam.core.leases.surveys import Survey
-from ringipam.core.members.greetings import is_oldest
 from ringipam.core.members.kinds import UNAWARE
+from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.core.waiting import Waiting
-from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
-from ringipam.features.networks.documents import check_may_change, ipv6_pool, report, table_name
+from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
+from ringipam.features.networks.documents import check_may_change, ipv6_pool, is_closed, report, table_name
 from ringipam.features.networks.requests import ChangedNetworkReport, DeleteNetwork, FindNetwork, NetworkReport
 from ringipam.model.address import Cidr
-from ringipam.model.lease import is_cni_gateway
+from ringipam.model.lease import for_details, holder_text, is_cni_gateway
 from ringipam.model.names import names_text
 from ringipam.model.networks import DOCUMENTS
 from ringipam.model.plan import ABOUT, POOL_PREFIX, table_prefixes
@@ -33,6 +35,8 @@ class Removing(Part):
         self._networks = networks
         self._surveys = peer.surveys
         self._unaware = peer.unaware
+        self._receipts = peer.receipts
+        self._forgetting = peer.forgetting
         self._find_once_learned = OnceLearned(peer.state, self._find)
         self._waiting: Waiting[DeleteNetwork] = Waiting(peer.state)
 
@@ -45,22 +49,45 @@ class Removing(Part):
     def _subnets(self, name: str) -> Sequence[Cidr]:
         check_may_change(self)
         known = self._networks(self.shared).subnets
-        if name not in known:
+        if name not in known and not self._closed_pools(name):
             if name in self.pools.all:
                 raise NotFoundError(f"{name} is a pool, not a network: `ringipam apply` removes pools")
             text = f"there is no network {name}: see `ringipam network list`"
             raise NotFoundError(text, already_done=self.knows_documents())
-        return known[name]
+        return known.get(name, ())
+
+    def _closed_pools(self, network: str) -> list[str]:
+        pools = network, ipv6_pool(network)
+        return [pool for pool in pools if is_closed(self.shared.contents.get(POOL_PREFIX + pool, ""))]
 
     def _delete(self, request: int, verb: DeleteNetwork) -> None:
         subnets = self._subnets(verb.name)
+        if not subnets:
+            self._waiting.add(request, verb)
+            self._receipts.collect(UNAWARE, (), partial(self._asked, request))
+            return
         if not verb.silent:
             self.effects.reply(request, self._deleted(verb.name, frozenset()))
             return
-        if any(is_oldest(member.release) for member in self.members.all() if not member.standing.gone):
+        if any(map(self._forgetting.may_run_oldest, self.members.others())):
             raise _refusal(verb)
         self._waiting.add(request, verb)
         self._survey(request, subnets, frozenset())
+
+    def _asked(self, request: int, found: Unconfirmed) -> None:
+        """The writer of a closed pool may have opened it on the other side of a partition."""
+        if (verb := self._waiting.open.get(request)) is None:
+            return  # the caller has gone
+        writers = {self.shared.documents[POOL_PREFIX + pool][0].writer for pool in self._closed_pools(verb.name)}
+        if silent := writers.intersection(found.unheard):
+            self._waiting.answer(request, _refusal(DeleteNetwork(verb.name, self._titles(silent))))
+        elif verb.name in self._networks(self.shared).subnets:
+            self._waiting.answer(request, NotReadyError(f"the network {verb.name} has just been made: try again"))
+        else:
+            self._finish(request, verb.name, frozenset())
+
+    def _titles(self, peers: Iterable[str]) -> tuple[str, ...]:
+        return tuple(sorted(map(self.members.title, peers)))
 
     def _survey(self, request: int, left: Sequence[Cidr], silent: frozenset[str]) -> None:
         self._surveys.ask(left[0].range, partial(self._surveyed, request, left[1:]), with_blocks=True, without=silent)
@@ -68,25 +95,34 @@ class Removing(Part):
     def _surveyed(self, request: int, left: Sequence[Cidr], found: Survey) -> None:
         if (verb := self._waiting.open.get(request)) is None:
             return  # the caller has gone
-        if not (found.is_covered and all(map(is_cni_gateway, found.leases))):
+        if leases := [lease for lease in found.leases if not is_cni_gateway(lease)]:
+            text = f"the network {verb.name} still has {holder_text(leases[0])} on {leases[0].host}: remove that first"
+            self._waiting.answer(request, InUseError(text, leases=for_details(leases)))
+        elif not found.is_covered:
             self._waiting.answer(request, _refusal(verb))
         elif left:
             self._survey(request, left, found.silent)
         else:
-            try:
-                self._waiting.answer(request, self._deleted(verb.name, found.silent))
-            except RingIpamError as error:  # another host has removed it meanwhile
-                self._waiting.answer(request, error)
+            self._finish(request, verb.name, found.silent)
+
+    def _finish(self, request: int, name: str, silent: frozenset[str]) -> None:
+        try:
+            self._waiting.answer(request, self._deleted(name, silent))
+        except RingIpamError as error:  # another host has removed it meanwhile
+            self._waiting.answer(request, error)
 
     def _deleted(self, name: str, silent: frozenset[str]) -> ChangedNetworkReport:
+        """The date lets the deletion win against a plan that was applied on a silent host before."""
         network = report(self, name, self._subnets(name))
         documents = [table_name(name)]
-        for pool in self._own_pools(network):
+        for pool in (*self._own_pools(network), *self._closed_pools(name)):
             documents += [POOL_PREFIX + pool, ABOUT + POOL_PREFIX + pool]
         if silent:
             self.shared.check_room([UNAWARE + name])
-        self.shared.change({document: "" for document in documents if document in self.shared.contents})
-        self._unaware.note(name, table_name(name), silent)
+        deletions = {document: "" for document in documents if document in self.shared.contents}
+        self.shared.change(deletions, is_dated=bool(silent))
+        if network.subnets:
+            self._unaware.note(name, table_name(name), silent)
         kept = [pool for pool in network.pools if pool in self.pools.all]
         warnings = [f"the pool {pool} stays, and its containers are no longer kept apart" for pool in kept]
         return ChangedNetworkReport(network, changed=True, warnings=warnings)

@@ -14,25 +14,41 @@ from typing import NamedTuple
 from ringipam.kernel.nftables import PROTOCOLS
 from ringipam.kernel.own_table import members
 from ringipam.kernel.set_table import Element
-from ringipam.model.address import Cidr, to_address
+from ringipam.model.address import Cidr, Range, to_address
 from ringipam.model.networks import Networks
 
 Key = tuple[Cidr, ...]
 """A subnet, or a source and a destination between which packets pass."""
 
 
+class ShutOut(NamedTuple):
+    """The key for a host that is kept out of a subnet."""
+
+    host: Cidr
+    subnet: Cidr
+
+    @classmethod
+    def of(cls, host: int, subnet: Range) -> ShutOut:
+        bits = to_address(host).max_prefixlen
+        host_bits = subnet.size.bit_length() - 1
+        return cls(Cidr(host, bits), Cidr(subnet.start, bits - host_bits))
+
+
 class SubnetSet(NamedTuple):
     family: int
     lengths: tuple[int, ...]
     """The prefix lengths of its keys."""
+    shuts_out: bool = False
 
     @classmethod
     def of(cls, key: Key) -> SubnetSet:
-        return cls(key[0].family, tuple(subnet.prefix_len for subnet in key))
+        return cls(key[0].family, tuple(subnet.prefix_len for subnet in key), isinstance(key, ShutOut))
 
     @property
     def name(self) -> str:
         kind = "subnets" if len(self.lengths) == 1 else "pairs"
+        if self.shuts_out:
+            kind = "shut_out"
         return "_".join((f"{kind}{self.family}", *map(str, self.lengths)))
 
     def test(self, *fields: str) -> str:
@@ -59,9 +75,9 @@ def keys_of(networks: Networks) -> Iterator[Key]:
             yield (source,)
 
 
-def sets_of(networks: Networks) -> dict[SubnetSet, list[Key]]:
+def sets_of(networks: Networks, shut_out: Iterable[ShutOut] = ()) -> dict[SubnetSet, list[Key]]:
     found: dict[SubnetSet, list[Key]] = {}
-    for key in keys_of(networks):
+    for key in (*keys_of(networks), *shut_out):
         found.setdefault(SubnetSet.of(key), []).append(key)
     return dict(sorted(found.items()))
 

@@ -77,10 +77,16 @@ class Tokens(Part):
         if not tenants:
             return {}
         tokens = ((name, stored_token(contents, name)) for name in self.shared.live(TOKEN))
-        revoked = {name: token.tenant for name, token in tokens if token and token.tenant and token.tenant in tenants}
+        theirs = {name: token.tenant for name, token in tokens if token and token.tenant and token.tenant in tenants}
+        revoked = {name: tenant for name, tenant in theirs.items() if not self._may_precede(name, tenant)}
         ended = {tenant for tenant in tenants if f"{TENANT}/{tenant}" in self.shared.documents}.union(revoked.values())
         generations = {GENERATION + tenant: str(self._next_generation(tenant)) for tenant in sorted(ended)}
         return dict.fromkeys(revoked, "") | generations
+
+    def _may_precede(self, token: str, tenant: str) -> bool:
+        """Whether a token may have arrived before its tenant. Up to the floor, the tenant is a forgotten one."""
+        is_recent = self.shared.documents[token][0].number > self.shared.floor.number
+        return is_recent and f"{TENANT}/{tenant}" not in self.shared.documents
 
     def _next_generation(self, tenant: str) -> int:
         """No generation exceeds the number of its document. So the promised floor covers the forgotten generations."""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from ringipam.core.leases.surveys import Surveys
+from ringipam.core.members.forgetting import Forgetting
+from ringipam.core.members.latecomers import Latecomers
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.members.unaware import Unaware
 from ringipam.core.ownership.donor import Donor
@@ -54,13 +56,49 @@ TESTED = (
         "S49",
         "network-is-made-without-an-old-host",
         "A network is made while a host of the release before is silent.",
-        Edit(Creating._asked, "any(is_oldest(member.release) for member in silent)", "False"),
+        Edit(Creating._asked, "any(map(self._forgetting.may_run_oldest, found.unheard))", "False"),
     ),
     caught_by_tests(
         "S49",
         "network-is-removed-beside-an-old-host",
         "A network is removed without a silent host of the release before.",
-        Edit(Removing._delete, "is_oldest(member.release)", "False"),
+        Edit(Removing._delete, "self._forgetting.may_run_oldest", "lambda peer: False"),
+    ),
+    caught_by_tests(
+        "S49",
+        "gateway-hides-a-container",
+        "A survey names only the gateway of a host that has a container too.",
+        Edit(Surveys._holders, "is_cni_gateway(lease), ", ""),
+    ),
+    caught_by_tests(
+        "S49",
+        "pool-of-another-writer-is-opened",
+        "A host opens a closed pool that another host has written.",
+        Edit(Creating._is_own, "version.writer == self.me", "True"),
+    ),
+    caught_by_tests(
+        "S49",
+        "removal-has-no-date",
+        "A network comes back with the earlier plan of a silent host.",
+        Edit(Removing._deleted, "is_dated=bool(silent)", "is_dated=False"),
+    ),
+    caught_by_tests(
+        "S49",
+        "unknown-release-is-new",
+        "A silent host whose release is not known counts as upgraded.",
+        Edit(Forgetting.may_run_oldest, "not member.incarnation", "False"),
+    ),
+    caught_by_tests(
+        "S49",
+        "begun-network-is-removed",
+        "The closed pool of a silent host is removed, although that host may have opened it.",
+        Edit(Removing._asked, "found.unheard", "()"),
+    ),
+    caught_by_tests(
+        "S50",
+        "latecomer-is-let-in",
+        "A host that has joined on the other side of a partition counts as having the network.",
+        Edit(Latecomers._compared, "not in found.different", "not in ()"),
     ),
     caught_by_tests(
         "S50",

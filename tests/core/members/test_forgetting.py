@@ -273,3 +273,16 @@ def test_the_gate_waits_for_the_release_before_and_then_refuses_it() -> None:
     assert not newcomer.peer.cluster
     assert "upgrade ringipam on h4" in warnings(world, "h1")
     assert answer(world, "h1", ShowStatus())["state"] == "ready"
+
+
+def test_a_deletion_with_a_date_in_the_future_does_not_raise_the_floor(monkeypatch) -> None:
+    world = eager_world()
+    apply(world, "h2", "red")
+    effects = peer(world, "h2").state.effects
+    with monkeypatch.context() as wrong_clock:
+        wrong_clock.setattr(effects, "behind_ms", effects.behind_ms + 10**12)
+        shared(world, "h2").change({"pool/red": ""}, is_dated=True)
+
+    world.run_for(ROUND_MS)
+
+    assert 0 < shared(world, "h1").floor.number < effects.now + effects.behind_ms

@@ -10,13 +10,15 @@ from support.holders import leased
 from support.verbs import accepted, answer, refusal, refused, submit, until, warnings
 from support.worlds import with_old_host
 
-from ringipam.api.cluster import Leave, Prime, RemovePeers
+from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.core.members.kinds import UNAWARE
-from ringipam.errors import NotReadyError, OutOfRangeError, RequestTimeoutError
+from ringipam.errors import InUseError, NotReadyError, OutOfRangeError, RequestTimeoutError
 from ringipam.features.networks.requests import CreateNetwork, FindFilter, RemoveNetwork
 from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.lease import ROLE, VIA, gateway_id
 from ringipam.model.networks import TAG
+from ringipam.model.plan import read_plan
 from sim.features.commands import send
 from sim.features.networks.daemon import SITUATIONS, run
 from sim.mutants import applied
@@ -288,5 +290,123 @@ def test_all_hosts_must_answer_while_one_runs_the_release_before(silent: str) ->
     world.crash(silent)
     world.run_for(20_000)
 
-    refusal(world, "h2", CreateNetwork("blue"), NotReadyError, "all hosts must answer while one runs release 0.6")
+    refusal(world, "h2", CreateNetwork("blue"), NotReadyError, "all hosts must answer while one may run release 0.6")
     refused(removal(world, "h2", "red"), NotReadyError, f"{silent} did not answer")
+
+
+def test_a_silent_host_counts_as_of_the_release_before_after_a_restart_of_all_others() -> None:
+    world = with_old_host(RANGE)
+    world.run_for(5_000)
+    for host in "h3", "h1", "h2":
+        world.crash(host)
+    world.restart("h1")
+    world.restart("h2")
+    world.run_for(20_000)
+
+    refusal(world, "h2", CreateNetwork("blue", size=24), NotReadyError, "while one may run release 0.6")
+
+
+def test_a_gateway_hides_no_container_of_a_host_that_was_silent_for_a_moment() -> None:
+    world = ring()
+    subnet = create(world, "red")
+    world.run_for(4_000)
+    leased(answer(world, "h3", Allocate(gateway_id(subnet), subnet, 5_000, "static", {VIA: "cni", ROLE: "gateway"})))
+    leased(answer(world, "h3", Allocate("db", None, 5_000, pool="red")))
+    world.run_for(3_000)
+    split(world, "h3")
+    world.loop.after(1_500, world.network.mend_all)
+
+    refused(removal(world, "h1", "red"), InUseError, "still has db on h3")
+
+
+def begin(world: World, host: str, name: str) -> None:
+    """The host crashes once all have stored the closed pool."""
+    submit(world, host, CreateNetwork(name, size=24))
+    until(world, lambda: all(f"pool/{name}" in documents(world, other) for other in world.hosts), 5_000)
+    world.crash(host)
+
+
+def test_a_name_is_left_to_a_silent_host_that_has_taken_it_over() -> None:
+    world = ring()
+    begin(world, "h1", "red")
+    world.restart("h1")
+    world.run_for(8_000)
+    submit(world, "h3", CreateNetwork("red", size=24))
+    until(world, lambda: "network/red" in documents(world, "h3"), 5_000)
+    split(world, "h3")
+    world.run_for(20_000)
+
+    refusal(world, "h1", CreateNetwork("red", size=24), NotReadyError, "h3 has begun to make it")
+
+
+def test_many_hosts_that_create_one_name_at_once_all_get_it() -> None:
+    world = ring(hosts=9, checked=False)
+
+    requests = [world.ask(host, CreateNetwork("red")) for host in world.hosts]
+    until(world, lambda: not any(request.open for request in requests), 3_000)
+
+    assert len({accepted(request.answer)["network"]["subnets"][0] for request in requests}) == 1
+    assert plan(world)["pool"]["red"]["hosts"] == [TAG]
+    assert not warnings(world, "h1")
+
+
+def test_a_removal_outranks_a_plan_that_a_silent_host_has_applied_before() -> None:
+    world = ring(hosts=5)
+    subnets = {name: create(world, name, size=24) for name in ("r0", "r1", "r2", "r3", "r4", "r5")}
+    unchanged = read_plan(plan(world))
+    name = next(name for name, subnet in subnets.items() if "h5" not in owners(world, subnet))
+    split(world, "h5")
+    world.run_for(20_000)
+    answer(world, "h5", Apply(unchanged))
+    world.run_for(1_000)
+
+    accepted(removal(world, "h1", name))
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    assert plan(world)["network"].keys() == plan(world, "h5")["pool"].keys() == subnets.keys() - {name}
+
+
+def test_a_creation_that_loses_against_another_kind_of_network_fails_and_leaves_no_pool() -> None:
+    world = ring(ranges=[RANGE, "fd00::/48"])
+
+    first = world.ask("h2", CreateNetwork("red"))
+    second = world.ask("h1", CreateNetwork("red", ipv6=True))
+    world.run_for(10_000)
+
+    accepted(first.answer)
+    refused(second.answer, InUseError, "the network red exists")
+    assert plan(world)["pool"].keys() == {"red"}
+
+
+def test_the_pool_of_an_interrupted_creation_is_removed_unless_its_writer_is_silent() -> None:
+    world = ring()
+    begin(world, "h3", "red")
+    refused(removal(world, "h1", "red"), NotReadyError, "h3 did not answer")
+    world.run_for(20_000)
+    answer(world, "h1", RemovePeers(("h3",), 30_000, off=True))
+
+    assert accepted(removal(world, "h1", "red"))["changed"]
+    assert plan(world) == {}
+
+
+def test_a_host_that_has_joined_the_other_side_is_shut_out_and_inherits_nothing_until_it_has_the_network(
+    monkeypatch,
+) -> None:
+    world, subnet = without_h3()
+    newcomer = world.add_host("h4", "observer", ["h3"])
+    newcomer.settings = replace(newcomer.settings, tags=(TAG,))
+    split(world, "h3", "h4")
+    newcomer.start()
+    world.run_for(5_000)
+    withhold_documents(world, "h4", monkeypatch, ("pool/", "network/"))
+    world.network.mend_all()
+    world.run_for(30_000)
+
+    assert missed(world, "h2") == {"h4": (subnet.range,)}
+    leaving = submit(world, "h1", Leave(120_000))
+    world.run_for(5_000)
+    assert "h4" not in owners(world, subnet, "h2")
+
+    monkeypatch.undo()
+    until(world, lambda: not leaving.open and not missed(world, "h2"), 100_000, 500)

@@ -100,3 +100,23 @@ def test_tokens_that_an_earlier_release_has_left_end_also_if_their_tenant_is_for
     apply(world, BOTH)
 
     assert caller(world, "h1") is None
+
+
+def test_a_host_that_has_a_token_before_its_tenant_does_not_end_it_with_the_same_plan(monkeypatch) -> None:
+    world = world_of(3)
+    shared = world.hosts["h3"].peer.shared
+    learn = shared.learn
+
+    def learn_others(versions, *rest) -> None:
+        learn([version for version in versions if not version.name.startswith("tenant/")], *rest)
+
+    with monkeypatch.context() as slow:
+        slow.setattr(shared, "learn", learn_others)
+        apply(world, BOTH)
+        answer(world, "h1", storing(tenant="acme"))
+        world.run_for(2_000)
+
+    apply(world, BOTH, "h3")
+    world.run_for(5_000)
+
+    assert accepts(world, "h1")
