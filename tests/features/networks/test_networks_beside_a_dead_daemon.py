@@ -57,6 +57,14 @@ def test_no_container_of_a_silent_host_reaches_a_new_network_of_both_families(tm
             run(*silent.inside, "ip", "route", "replace", guest.address, "via", host.address)
         assert open_among((source, guest) for source in (stranger, own, plain) for guest in guests) == []
 
+        listing = *first.inside, "nft", "--handle", "--terse", "list", "table", "inet", "ringipam-6783"
+        rules = run(*listing)
+        run(*RINGIPAM, "network", "create", "blue", "--socket", str(first.socket))
+        guests.append(start_guest(first, pool="blue"))
+        run(*silent.inside, "ip", "route", "replace", guests[-1].address, "via", first.address)
+        assert not own.reaches(guests[-1].address)
+        assert run(*listing) == rules, "a further network changes only elements"
+
         silent.launch()
         until("the host is let in", lambda: all(own.reaches(guest.address) for guest in guests), 60)
         assert open_among((stranger, guest) for guest in guests) == []
