@@ -71,6 +71,7 @@ REFUSE_TOO = {
     "features/networks/creating.py": (3, "refuses a name or a subnet for a network, and no address"),
     "features/networks/choosing.py": (1, "refuses a subnet for a network, and no address"),
     "features/networks/requests.py": (2, "refuses to remove a network, and no address"),
+    "features/networks/removing.py": (1, "refuses to remove a network, and no address"),
     "features/pods/host.py": (1, "rewords a refusal"),
     "features/guests/host.py": (1, "refuses to connect a lease that the core has given to another kind of holder"),
     "client/wiring.py": (8, "refuses links, interfaces and routes that exist, and issues no address"),
