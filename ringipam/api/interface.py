@@ -52,6 +52,11 @@ class Interface(AsyncMethods, ABC):
     async def _leases(self, kind: type[Verb], /, **arguments: Any) -> list[Lease]:
         return list((await self.perform(kind, **arguments)).leases)
 
+    async def _result_of(self, function: Callable[[], object]) -> object:
+        """Call a user's function, which may be a coroutine function."""
+        result = function()
+        return await result if isawaitable(result) else result
+
     async def allocate(
         self,
         id: str,  # noqa: A002
@@ -336,9 +341,7 @@ class Interface(AsyncMethods, ABC):
         is_off = as_flag("off", off)
         own_name = (await self.status())["peer"]["name"]
         older = {id_of(peer) for peer in (await self.peers())["peers"]}
-        listed = list_machines()
-        names = await listed if isawaitable(listed) else listed
-        machines = Machines(as_texts("the machines", names))
+        machines = Machines(as_texts("the machines", await self._result_of(list_machines)))
         report = judge(own_name, machines, older, (await self.peers())["peers"])
         if is_off and report.would_remove:
             removal = await self.remove_peers(*report.would_remove, off=True, timeout=timeout)

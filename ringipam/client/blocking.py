@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import wraps
+from inspect import iscoroutinefunction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -15,6 +16,7 @@ from ringipam.api.request import Verb
 from ringipam.api.typed import BlockingMethods
 from ringipam.client.daemon import DaemonInterface, written_out
 from ringipam.client.events import Events
+from ringipam.errors import ArgumentTypeError
 from ringipam.model.config import TIMEOUT_S
 
 if TYPE_CHECKING:
@@ -153,6 +155,11 @@ class _Connection:
 
 class _Daemon(DaemonInterface):
     """A `DaemonInterface` whose coroutines block instead of waiting for an event loop."""
+
+    async def _result_of(self, function: Callable[[], object]) -> object:
+        if iscoroutinefunction(function):
+            raise ArgumentTypeError("a coroutine function needs `AsyncClient`: give `Client` a plain function")
+        return function()
 
     async def _dial(self) -> _Connection:
         address = self._address

@@ -109,7 +109,7 @@ async def test_a_lease_that_stays_is_never_reported_as_not_found(ipam):
     assert await ipam.lookup("a") == [lease]
 
 
-async def test_keep_only_takes_a_function_or_a_coroutine_function(ipam):
+async def test_keep_only_takes_a_coroutine_function_only_in_an_event_loop(ipam):
     name = (await ipam.status())["peer"]["name"]
 
     async def list_machines():
@@ -117,7 +117,11 @@ async def test_keep_only_takes_a_function_or_a_coroutine_function(ipam):
 
     nothing = {"removed": [], "would_remove": [], "waiting": [], "running": [], "reason": ""}
     assert await ipam.keep_only(lambda: {name: "running"}.keys(), off=True) == nothing
-    assert await ipam.keep_only(list_machines, off=True) == nothing
+    if isinstance(ipam, Awaitable):
+        with pytest.raises(ArgumentTypeError, match="needs `AsyncClient`"):
+            await ipam.keep_only(list_machines, off=True)
+    else:
+        assert await ipam.keep_only(list_machines, off=True) == nothing
 
 
 async def test_a_wrong_type_is_named_and_changes_nothing(ipam):
