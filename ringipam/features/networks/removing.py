@@ -62,17 +62,15 @@ class Removing(Part):
 
     def _delete(self, request: int, verb: DeleteNetwork) -> None:
         subnets = self._subnets(verb.name)
-        if not subnets:
-            self._waiting.add(request, verb)
-            self._receipts.collect(UNAWARE, (), partial(self._asked, request))
-            return
-        if not verb.silent:
-            self.effects.reply(request, self._deleted(verb.name, frozenset()))
-            return
-        if any(map(self._forgetting.may_run_oldest, self.members.others())):
+        if subnets and verb.silent and any(map(self._forgetting.may_run_oldest, self.members.others())):
             raise _refusal(verb)
         self._waiting.add(request, verb)
-        self._survey(request, subnets, frozenset())
+        if not subnets:
+            self._receipts.collect(UNAWARE, (), partial(self._asked, request))
+        elif verb.silent:
+            self._survey(request, subnets, frozenset())
+        else:
+            self._finish(request, verb.name, frozenset())
 
     def _asked(self, request: int, found: Unconfirmed) -> None:
         """The writer of a closed pool may have opened it on the other side of a partition."""
@@ -106,14 +104,25 @@ class Removing(Part):
             self._finish(request, verb.name, found.silent)
 
     def _finish(self, request: int, name: str, silent: frozenset[str]) -> None:
+        """Answer once the other hosts have the deletion. Until then they would issue the network's addresses."""
         try:
-            self._waiting.answer(request, self._deleted(name, silent))
+            network = report(self, name, self._subnets(name))
+            deleted = self._delete_documents(network, silent)
         except RingIpamError as error:  # another host has removed it meanwhile
             self._waiting.answer(request, error)
+            return
+        kept = [pool for pool in network.pools if pool in self.pools.all]
+        warnings = [f"the pool {pool} stays, and its containers are no longer kept apart" for pool in kept]
+        answer = ChangedNetworkReport(network, changed=True, warnings=warnings)
+        self._receipts.collect(POOL_PREFIX, deleted, partial(self._stored, request, answer), without=silent)
 
-    def _deleted(self, name: str, silent: frozenset[str]) -> ChangedNetworkReport:
-        """The date lets the deletion win against a plan that was applied on a silent host before."""
-        network = report(self, name, self._subnets(name))
+    def _stored(self, request: int, answer: ChangedNetworkReport, found: Unconfirmed) -> None:
+        if request in self._waiting.open:
+            self._waiting.answer(request, answer)
+
+    def _delete_documents(self, network: NetworkReport, silent: frozenset[str]) -> list[str]:
+        """Returns their names. The date lets the deletion win against a plan that was applied on a silent host."""
+        name = network.name
         documents = [table_name(name)]
         for pool in (*self._own_pools(network), *self._closed_pools(name)):
             documents += [POOL_PREFIX + pool, ABOUT + POOL_PREFIX + pool]
@@ -123,9 +132,7 @@ class Removing(Part):
         self.shared.change(deletions, is_dated=bool(silent))
         if network.subnets:
             self._unaware.note(name, table_name(name), silent)
-        kept = [pool for pool in network.pools if pool in self.pools.all]
-        warnings = [f"the pool {pool} stays, and its containers are no longer kept apart" for pool in kept]
-        return ChangedNetworkReport(network, changed=True, warnings=warnings)
+        return list(deletions)
 
     def _own_pools(self, network: NetworkReport) -> list[str]:
         """The pools that a creation would have made, unless a tenant or a namespace names them."""

@@ -80,7 +80,7 @@ TESTED = (
         "S49",
         "removal-has-no-date",
         "A network comes back with the earlier plan of a silent host.",
-        Edit(Removing._deleted, "is_dated=bool(silent)", "is_dated=False"),
+        Edit(Removing._delete_documents, "is_dated=bool(silent)", "is_dated=False"),
     ),
     caught_by_tests(
         "S49",

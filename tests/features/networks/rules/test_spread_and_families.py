@@ -54,6 +54,19 @@ def test_the_parts_of_removed_networks_go_home() -> None:
     assert len(list(world.hosts["h1"].peer.ring.segments())) == before
 
 
+def test_a_removal_is_answered_only_when_the_other_hosts_know_of_it() -> None:
+    cluster = Cluster(hosts=3, iprange=RANGE)
+    first, second, third = cluster.hosts
+    first.create_network("red")
+    cluster.advance(5)
+    cluster.delay("200ms")
+
+    first.remove_network("red")
+
+    assert not third.networks()["networks"]
+    assert second.create_network("red")["changed"]
+
+
 def test_one_call_makes_both_families_and_one_removes_them() -> None:
     cluster = Cluster(hosts=3, iprange=RANGE)
     first, second, _ = cluster.hosts
