@@ -212,8 +212,8 @@ class Idle:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._epoll, name)
 
-    def __enter__(self) -> None:
-        pass
+    def __enter__(self) -> Idle:
+        return self
 
     def __exit__(self, *error: object) -> None:
         self._epoll.close()

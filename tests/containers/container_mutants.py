@@ -90,7 +90,7 @@ MUTANTS = (
             Edit(Reconciler.compare, "[] if self.other_engine_notice else unknown", "unknown"),
             Edit(Reconciler.compare, "unknown if its_own else []", "unknown"),
         ),
-        Shown(54),
+        Shown(21),
     ),
     Mutant(
         "reconciler-trusts-empty-data",
@@ -98,7 +98,7 @@ MUTANTS = (
         "Docker starts without its data, and its networks count as removed.",
         RULE,
         (Edit(Reconciler._recognise, "engine = snapshot.engine", "engine = Identity(snapshot.engine.root)"),),
-        Shown(16),
+        Shown(25),
     ),
     Mutant(
         "watcher-trusts-empty-data",
@@ -133,7 +133,7 @@ MUTANTS = (
         "The grace of a stopped container goes on after it was allocated for again.",
         RULE,
         (Edit(Watcher._mark, "watch.asked(holder)", "pass"),),
-        Shown(49),
+        Shown(38),
     ),
     Mutant(
         "watcher-misses-a-restart",
@@ -141,7 +141,7 @@ MUTANTS = (
         "A container that ran again unnoticed is taken for one that was stopped all the time.",
         RULE,
         (Edit(_Watch._end_grace, "time.time() - state.ended_s < GRACE_S - CLOCKS_DIFFER_S", "False"),),
-        Shown(19),
+        Shown(183),
     ),
     Mutant(
         "reconcile-frees-the-young",
@@ -149,7 +149,7 @@ MUTANTS = (
         "`reconcile` frees what was leased after its list was made.",
         RULE,
         (Edit(orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
-        Shown(49),
+        Shown(46),
     ),
     Mutant(
         "reconcile-frees-what-others-look-after",

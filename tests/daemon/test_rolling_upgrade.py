@@ -17,7 +17,7 @@ from process import Daemon
 import ringipam
 from ringipam import Client, Lease
 from ringipam.core.wire.limits import PROTOCOL_MAX
-from ringipam.node.store.schema import VERSION
+from ringipam.node.store.schema import newest
 
 NEWER = (sys.executable, str(Path(__file__).parent / "newer_release.py"))
 NEXT, TOO_NEW = f"{PROTOCOL_MAX} {PROTOCOL_MAX + 1}", f"{PROTOCOL_MAX + 1} {PROTOCOL_MAX + 2}"
@@ -140,11 +140,11 @@ def test_a_database_of_a_newer_release_is_refused_and_left_as_it_is(cluster: Clu
     assert daemon.stop() == 0
     database = daemon.data / "ringipam.db"
     with closing(sqlite3.connect(database)) as db:
-        db.execute(f"PRAGMA user_version = {VERSION + 1}")
+        db.execute(f"PRAGMA user_version = {newest() + 1}")
     before = database.read_bytes()
 
     said = daemon.refuses_to_start()
 
-    assert f"schema {VERSION + 1}; this one supports up to {VERSION}" in said
+    assert f"schema {newest() + 1}; this one supports up to {newest()}" in said
     assert "install the newer one" in said
     assert database.read_bytes() == before

@@ -87,12 +87,12 @@ def test_there_are_enough_of_them_and_each_is_another() -> None:
 def test_each_rule_about_who_has_an_address_has_a_mutant_for_runs_with_all_features() -> None:
     """Earlier rules are left out, and so are S42 and S44, as no engine and no interface of a tunnel is simulated.
 
-    S47, S49 and S50 have runs of their own (`sim guests`, `sim networks`). The known seed must be among those that
-    `python -m sim mutants` tries.
+    S47 to S50 have runs of their own (`sim guests`, `--forgetting`, `sim networks`). The known seed must be among those
+    that `python -m sim mutants` tries.
     """
     page = (Path(__file__).parents[2] / "docs/safety.md").read_text()
     numbers = map(int, re.findall(r"^\| S(\d+) \|", page, re.MULTILINE))
-    rules = {"V6", *(f"S{number}" for number in numbers if number >= 32 and number not in (42, 44, 47, 49, 50))}
+    rules = {"V6", *(f"S{number}" for number in numbers if number >= 32 and number not in (42, 44, *range(47, 51)))}
 
     assert len(rules) > 10
     assert rules <= {mutant.rule for mutant in MUTANTS.values() if mutant.features and mutant.shown.seed in SEEDS}

@@ -45,7 +45,7 @@ def test_a_member_that_is_down_is_named_with_what_helps() -> None:
 
     found = collect(world, "h1")
 
-    assert found == Unconfirmed(silent=("h3",))
+    assert found.silent == found.hosts == ("h3",)
     assert found.reason() == "no answer from h3 (start it, or remove it with `ringipam remove-peer`)"
 
 

@@ -146,6 +146,7 @@ def test_a_holder_that_does_not_confirm_the_data_is_replaced() -> None:
 @pytest.mark.parametrize("seed", range(12))
 def test_a_host_that_stops_soon_after_its_start_copies_its_last_lease(seed: int) -> None:
     world, holder = crashed(seed)
+    world.run_for(3_000)  # while the link of its former process is open, no member confirms its data
     world.crash(min(world.hosts.keys() - {"h2", holder}))
     world.restart("h2")
     allocate(world, "h2", ["last"])

@@ -178,7 +178,7 @@ def test_an_address_that_is_still_on_its_owner_is_not_claimed_before_gossip_has_
 
 
 def told_by_h1(world: World, look: LookAround) -> dict[int, str]:
-    answer(world, "h1", look)
+    submit(world, "h1", look)  # a calm host answers only within a minute
     world.run_for(10_000)
     return world.hosts["h2"].peer.state.unleased.reports.needs.get(world.hosts["h1"].settings.peer, {})
 

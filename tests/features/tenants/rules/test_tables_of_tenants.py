@@ -19,7 +19,7 @@ from ringipam.model.plan import read_plan
         (plan(acme=[f"p{number}" for number in range(17)]), "pools names 1 to 16 pools, not 17"),
         (plan(acme=["aa"]), "there is no pool 'aa': did you mean `a`?"),
         (plan(**{"ac/me": ["a"]}), "the name of a .tenant. table has"),
-        (plan(**{f"t{number}": ["a"] for number in range(257)}), "at most 256 are allowed"),
+        (plan(**{f"t{number}": ["a"] for number in range(4_097)}), "at most 4096 are allowed"),
         ({"pool": POOLS, "tenant": {"acme": {"pool": ["a"]}}}, "did you mean `pools`?"),
     ],
 )
