@@ -49,7 +49,8 @@ def test_a_campaign_without_failures_says_what_it_never_reached(capsys: pytest.C
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("4 seeds, 0 failed, ")
     assert lines[0].endswith(" 1 seeds run twice")
-    assert lines[1].endswith(f", {len(lines) - 2} never")
+    assert lines[1].startswith("the hosts were calm for ")
+    assert lines[2].endswith(f", {len(lines) - 3} never")
     assert "  never: a damaged frame was refused" in lines
     assert "  never: a lease was released" not in lines
     assert not Path("sim-failures").exists()

@@ -47,6 +47,7 @@ from sim.checkers.leases.truth import NoSpaceIsTrue
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.members.agreement import OneRingIsFormed
 from sim.checkers.members.convergence import Convergence
+from sim.checkers.members.forgetting import OnlyDeletedIsForgotten
 from sim.checkers.members.healing import ConvergesInTime
 from sim.checkers.members.news import NewsTravelsFast
 from sim.checkers.ownership.grants import SpaceIsGrantedOnce
@@ -241,6 +242,6 @@ def test_ranges_of_a_host_with_few_free_addresses_are_allowed_for(whole: str, st
 
 def test_no_checker_is_left_out() -> None:
     kinds = {type(checker) for checker in all_checkers(World(hosts=0))} | {RisesFromEveryRecord}
-    kinds -= {LastingLeasesLast, PoolsAreRespected}  # they have tests of their own
+    kinds -= {LastingLeasesLast, PoolsAreRespected, OnlyDeletedIsForgotten}  # they have tests of their own
 
     assert {checker for _, checker in PAIRS} | {checker for *_, checker in PLANTED} == kinds
