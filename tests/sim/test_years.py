@@ -21,6 +21,8 @@ RING, LASTING = 5, ["first", "second"]
 NETWORKS_PER_HOST = 20
 REMOVE_EVERY, SPLIT_EVERY = 5, 7
 """Every fifth host dies instead of leaving, and every seventh is followed by a split."""
+SETTLE_MS = 4_000_000
+"""Free fragments of the ring go back to their neighbours within this time."""
 REST_MS = 300_000
 
 
@@ -41,7 +43,7 @@ def new_cluster() -> Cluster:
 def at_rest(cluster: Cluster) -> tuple[int, int]:
     """The most documents that a host has, and the steps of all hosts in five quiet minutes."""
     world = cluster._site.world
-    world.run_for(REST_MS)
+    world.run_for(SETTLE_MS)
     steps = Steps(world)
     world.watch(steps)
     world.run_for(REST_MS)
