@@ -201,6 +201,20 @@ def _as_one_or_more(name: str, value: object) -> tuple[str, ...]:
     return tuple(as_texts(name, [value] if isinstance(value, str | Address | Network | os.PathLike) else value))
 
 
+def parse_ranges(value: object) -> tuple[Cidr, ...]:
+    """Return the sorted ranges of `iprange`, which is one CIDR or a list of CIDRs. Raises RequestError."""
+    return tuple(sorted(set(map(parse_range, _as_one_or_more("iprange", value))), key=lambda cidr: cidr.start))
+
+
+def check_ranges(ranges: Sequence[Cidr], option: str) -> None:
+    """Raise RequestError unless one ring can have all these sorted ranges. The message names `option`."""
+    if len(ranges) > RANGES_MAX:
+        raise RequestError(f"{len(ranges)} ranges were given with {option}, at most {RANGES_MAX} are allowed")
+    for lower, higher in pairwise(ranges):
+        if lower.range.end > higher.start:
+            raise RequestError(f"{option} {higher} lies inside {option} {lower}")
+
+
 CONVERTERS: dict[str, Callable[[str, Any], object]] = {
     "str": as_text,
     "bool": as_flag,
@@ -395,11 +409,7 @@ class Config:
                     " A host that joins one needs the address of a PEER instead"
                 )
             return
-        if len(ranges) > RANGES_MAX:
-            raise RequestError(f"{len(ranges)} ranges were given with --iprange, at most {RANGES_MAX} are allowed")
-        for lower, higher in pairwise(ranges):
-            if lower.range.end > higher.start:
-                raise RequestError(f"--iprange {higher} lies inside --iprange {lower}")
+        check_ranges(ranges, "--iprange")
         outside = f"is outside --iprange {' or '.join(map(str, ranges))}: add its range with another --iprange"
         # The subnet may be larger than the range. Addresses outside the range can then be set by hand.
         if subnet is not None and not any(subnet.range.intersect(cidr.range) for cidr in ranges):
@@ -445,7 +455,7 @@ class Config:
     @property
     def ranges(self) -> tuple[Cidr, ...]:
         """The ranges of --iprange, sorted."""
-        return tuple(sorted({parse_range(text) for text in self.iprange}, key=lambda cidr: cidr.start))
+        return parse_ranges(self.iprange)
 
     @property
     def default_subnet(self) -> Cidr | None:

@@ -13,6 +13,7 @@ from ringipam.core.ownership.fairshare import SHARES_PER_MEMBER
 from ringipam.core.ownership.search import SHARE_MIN
 from ringipam.errors import RequestError
 from ringipam.model.address import enclosing, parse_cidr, parse_range
+from ringipam.model.config import parse_ranges
 from sim.play.deployment import Deployment
 from sim.play.outcome import Alternative, Change, Reserve
 
@@ -31,14 +32,17 @@ class Trial:
     def judge(self, reserve: Reserve, free: int) -> Alternative:
         """`free` is what the side of `reserve` has in this trial when its split begins."""
         helps = free - reserve.free_at_start > 1 + reserve.free_at_start // NOISE
-        return Alternative(self.change, self.deployment.iprange, self.deployment.founders, free, helps)
+        iprange = str(self.deployment.default_ranges[0])
+        return Alternative(self.change, iprange, self.deployment.founders, free, helps)
 
 
 def trials(deployment: Deployment, dry: Sequence[Reserve]) -> list[Trial]:
     """Return a trial with a larger range, and one with all hosts as founders, where these are possible."""
     found = []
     if larger := _larger_range(deployment, dry):
-        found.append(Trial("iprange", larger, replace(deployment, iprange=larger)))
+        cidr = parse_cidr(larger)
+        others = [other for other in deployment.ranges if not cidr.range.covers(other.range)]
+        found.append(Trial("iprange", larger, replace(deployment, ranges=parse_ranges(map(str, (cidr, *others))))))
     if deployment.founders < len(deployment.hosts):
         found.append(Trial("founders", "all hosts as founders", replace(deployment, founders=len(deployment.hosts))))
     return found
@@ -46,7 +50,7 @@ def trials(deployment: Deployment, dry: Sequence[Reserve]) -> list[Trial]:
 
 def _larger_range(deployment: Deployment, dry: Sequence[Reserve]) -> str:
     """A range in which hosts get shares, and each side has enough if its part grows with the range; or ""."""
-    cidr = parse_cidr(deployment.iprange)
+    cidr = deployment.default_ranges[0]
     if cidr.prefix_len <= PREFIX_LEN_MIN:
         return ""
     size = 2 * cidr.size

@@ -28,7 +28,8 @@ def in_words(outcome: Outcome) -> str:
 
 def setting(outcome: Outcome) -> list[str]:
     hosts = count_text(outcome.hosts, "host")
-    lines = [f"Played {time_text(outcome.played_ms)} of {hosts} in {outcome.iprange}, with seed {outcome.seed}."]
+    ranges = " and ".join(outcome.ranges)
+    lines = [f"Played {time_text(outcome.played_ms)} of {hosts} in {ranges}, with seed {outcome.seed}."]
     if outcome.equal_shares:
         lines.append(
             "All hosts formed the ring together, so they began with equal shares. Hosts that join own less, and run"

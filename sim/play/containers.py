@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from heapq import heapify, heapreplace
+from operator import countOf
 
 from ringipam.api.leases import Allocate, Leased, Release
+from ringipam.core.rng import Rng
 from ringipam.errors import DaemonUnreachableError, NotFoundError, RingIpamError
 from sim.checkers import Checker
 from sim.play.deployment import Deployment
@@ -22,6 +25,7 @@ RETRY_MS = 5_000
 @dataclass(slots=True)
 class _Start:
     at_ms: int
+    pool: str
     found_none: bool
     """The host had no free address at that time."""
     request: Request | None = None
@@ -43,17 +47,23 @@ class Containers(Checker):
         self._on: set[str] = set()
         """The machines that start containers."""
         self._starting: dict[str, dict[str, _Start]] = {host: {} for host in hosts}
-        self._running: dict[str, dict[str, None]] = {host: {} for host in hosts}
+        self._running: dict[str, dict[str, str]] = {host: {} for host in hosts}
+        """Host → id → pool."""
         self._ended: dict[str, dict[str, None]] = {host: {} for host in hosts}
         """Ids that may still have a lease."""
-        self._unserved: dict[str, set[str]] = {host: set() for host in hosts}
-        """Containers that were refused for lack of an address, and would still be running."""
+        self._unserved: dict[tuple[str, str], set[str]] = {
+            (host, pool): set() for host, load in hosts.items() for pool in load.pools
+        }
+        """By host and pool: containers that were refused for lack of an address, and would still be running."""
         self._count = 0
         self.most = 0
         self.ran_dry_ms: dict[str, int] = {}
         self.refusals: dict[str, Refusal] = {}
         self.refused: Counter[str] = Counter()
         """By host."""
+        self._refused_in: Counter[tuple[str, str]] = Counter()
+        """By host and pool."""
+        self._pools = {host: _in_turns(hosts[host].pools, site.world.stream(f"pools of {host}")) for host in hosts}
         self._rngs = {host: site.world.stream(f"starts on {host}") for host in hosts}
         site.world.watch(self)
 
@@ -66,17 +76,20 @@ class Containers(Checker):
     def waiting(self) -> bool:
         return any(self._starting.values())
 
-    def running_on(self, hosts: Sequence[str]) -> int:
-        return sum(len(self._running[host]) for host in hosts)
+    def running_on(self, hosts: Sequence[str], pool: str) -> int:
+        return sum(countOf(self._running[host].values(), pool) for host in hosts)
 
-    def unserved_on(self, hosts: Sequence[str]) -> int:
+    def refused_on(self, hosts: Sequence[str], pool: str) -> int:
+        return sum(self._refused_in[host, pool] for host in hosts)
+
+    def unserved_on(self, hosts: Sequence[str], pool: str) -> int:
         """How many more containers would be running if there had been addresses for them."""
-        return sum(len(self._unserved[host]) for host in hosts)
+        return sum(len(self._unserved.get((host, pool), ())) for host in hosts)
 
-    def waiting_on(self, hosts: Sequence[str]) -> int:
+    def waiting_on(self, hosts: Sequence[str], pool: str) -> int:
         """How many starts have no address yet."""
         starts = (start for host in hosts for start in self._starting[host].values())
-        return sum(start.lacks_address for start in starts)
+        return sum(start.lacks_address for start in starts if start.pool == pool)
 
     def switch_on(self, host: str) -> None:
         self._on.add(host)
@@ -89,7 +102,8 @@ class Containers(Checker):
         self._ended[host] |= dict.fromkeys((*self._starting[host], *self._running[host]))
         self._starting[host].clear()
         self._running[host].clear()
-        self._unserved[host].clear()
+        for pool in self._deployment.loads[host].pools:
+            self._unserved[host, pool].clear()
 
     # ── starts and stops ─────────────────────────────────────────────────────────────────────────
 
@@ -106,12 +120,13 @@ class Containers(Checker):
     def start(self, host: str) -> None:
         if host not in self._on:
             return
+        pool = next(self._pools[host])
         if not self.world.hosts[host].up:
-            self._refuse(host, _Start(self._site.now_ms, False), _down())
+            self._refuse(host, _Start(self._site.now_ms, pool, False), _down())
             return
         self._count += 1
-        holder, pool = f"c{self._count}", self._deployment.loads[host].pool
-        start = self._starting[host][holder] = _Start(self._site.now_ms, self._site.is_dry(host, pool))
+        holder = f"c{self._count}"
+        start = self._starting[host][holder] = _Start(self._site.now_ms, pool, self._site.is_dry(host, pool))
         start.request = self.world.ask(host, Allocate(holder, None, self._deployment.timeout_ms, pool=pool))
 
     def _stop(self, host: str, holder: str) -> None:
@@ -136,7 +151,7 @@ class Containers(Checker):
             case Allocate(holder) if start := self._starting[host].pop(holder, None):
                 if isinstance(answer, RingIpamError):
                     # Starts that have waited for something else can use up the addresses that this start saw.
-                    start.found_none |= self._site.is_dry(host, self._deployment.loads[host].pool)
+                    start.found_none |= self._site.is_dry(host, start.pool)
                     self._refuse(host, start, answer)
                     self._note_unserved(host, start, holder)
                 else:
@@ -163,7 +178,7 @@ class Containers(Checker):
             self._note_if_dry(host, start)
         else:
             side.served += 1
-        self._running[host][holder] = None
+        self._running[host][holder] = start.pool
         self.most = max(self.most, sum(map(len, self._running.values())))
         if lifetime_ms := self._deployment.loads[host].lifetime_ms:
             self.world.loop.after(lifetime_ms, self._stop, host, holder)
@@ -171,15 +186,16 @@ class Containers(Checker):
     def _refuse(self, host: str, start: _Start, error: RingIpamError) -> None:
         self._side(host, start).refused += 1
         self.refused[host] += 1
+        self._refused_in[host, start.pool] += 1
         self.refusals.setdefault(error.code, Refusal(error.code, host, start.at_ms, error.message)).count += 1
         self._note_if_dry(host, start)
 
     def _note_unserved(self, host: str, start: _Start, holder: str) -> None:
         if start.found_none:
-            self._unserved[host].add(holder)
+            self._unserved[host, start.pool].add(holder)
             if lifetime_ms := self._deployment.loads[host].lifetime_ms:
                 left_ms = start.at_ms + lifetime_ms - self._site.now_ms
-                self.world.loop.after(left_ms, self._unserved[host].discard, holder)
+                self.world.loop.after(left_ms, self._unserved[host, start.pool].discard, holder)
 
     def _note_if_dry(self, host: str, start: _Start) -> None:
         if start.found_none:
@@ -188,6 +204,19 @@ class Containers(Checker):
     def _side(self, host: str, start: _Start) -> Side:
         phase = self._phases[bisect_right(self._phases, start.at_ms, key=lambda phase: phase.from_ms) - 1]
         return next(side for side in phase.sides if host in side.hosts)
+
+
+def _in_turns(parts: Mapping[str, float], rng: Rng) -> Iterator[str]:
+    """Yield the pools of a host's starts. A pool with a part of 0.25 has every fourth turn.
+
+    The first turn of each pool is drawn, or all hosts would begin with the same pool.
+    """
+    due = [(rng.below(1_000) / 1_000 / part, pool) for pool, part in parts.items()]
+    heapify(due)
+    while True:
+        turn, pool = due[0]
+        yield pool
+        heapreplace(due, (turn + 1 / parts[pool], pool))
 
 
 def _down() -> RingIpamError:

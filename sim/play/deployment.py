@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from itertools import pairwise
 
+from ringipam.features.networks.requests import CreateNetwork
+from ringipam.model.address import Cidr
 from ringipam.model.plan import Plan
 from sim.play.roster import Roster
 from sim.play.site import Sides, sides_of
@@ -116,7 +118,8 @@ class Load:
     rates: tuple[Rate, ...]
     lifetime_ms: int
     """0 if containers never stop."""
-    pool: str
+    pools: Mapping[str, float]
+    """Pool → its part of the starts. The parts add up to 1, and "" stands for the addresses outside of pools."""
 
     def time_of(self, starts: float) -> int | None:
         """When so many starts are due in all; None if the run ends first."""
@@ -150,7 +153,8 @@ class Isolation:
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    iprange: str
+    ranges: tuple[Cidr, ...]
+    """Sorted."""
     roster: Roster
     """Also has the hosts that join later."""
     hosts: tuple[str, ...]
@@ -162,10 +166,18 @@ class Deployment:
     duration_ms: int
     timeout_ms: int
     plan: Plan | None
+    networks: tuple[CreateNetwork, ...]
+    """They are created before the run, when the hosts have the plan. Each has a pool with its name."""
     events: tuple[Event, ...]
     """In the order of time."""
     expect: Mapping[str, int]
     """The most starts that may be `refused` or `delayed`."""
+
+    @property
+    def default_ranges(self) -> tuple[Cidr, ...]:
+        """The ranges for starts that name no pool: those of IPv4, if there are any."""
+        family = min(cidr.family for cidr in self.ranges)
+        return tuple(cidr for cidr in self.ranges if cidr.family == family)
 
     def periods(self) -> list[Period]:
         return [self._period(*span) for span in _spans(self.events, self.duration_ms)]

@@ -105,6 +105,8 @@ class Sample(Struct):
 
 class Outcome(Struct):
     iprange: str
+    """The first range for starts that name no pool."""
+    ranges: list[str]
     hosts: int
     founders: int
     equal_shares: bool

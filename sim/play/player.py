@@ -78,9 +78,10 @@ class _Player:
             deployment.roster,
             deployment.hosts,
             deployment.founders,
-            deployment.iprange,
+            deployment.ranges,
             deployment.plan,
             seed,
+            networks=deployment.networks,
             joined=partial(progress, "forming the ring"),
         )
         self._phases = _phases(deployment)
@@ -129,7 +130,8 @@ class _Player:
         sample = Sample(self._site.now_ms, {}, {})
         for host, group in self._deployment.roster.group_of.items():
             name = group or host
-            sample.free[name] = sample.free.get(name, 0) + self._site.free(host, self._deployment.loads[host].pool)
+            free = sum(self._site.free(host, pool) for pool in self._deployment.loads[host].pools)
+            sample.free[name] = sample.free.get(name, 0) + free
         self._samples.append(sample)
         self._add_refusals(sample)
         for watch in self.watches:
@@ -157,7 +159,8 @@ class _Player:
         sides = [side for phase in phases for side in phase.sides]
         counts = {key: sum(getattr(side, key) for side in sides) for key in ("served", "delayed", "refused")}
         return Outcome(
-            iprange=deployment.iprange,
+            iprange=str(deployment.default_ranges[0]),
+            ranges=list(map(str, deployment.ranges)),
             hosts=len(deployment.hosts),
             founders=deployment.founders,
             equal_shares=deployment.founders == len(deployment.hosts) > 1,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -11,14 +11,15 @@ from typing import TypeVar
 
 from ringipam import features
 from ringipam.errors import RequestError
-from ringipam.model.address import parse_range
-from ringipam.model.config import check_timeout
+from ringipam.model.address import Cidr
+from ringipam.model.config import check_ranges, check_timeout, parse_ranges
 from ringipam.model.plan import Plan, read_plan
-from ringipam.model.text import probably_meant, typed
+from ringipam.model.text import typed
 from sim.play.deployment import Deployment, Event, Kind, Load, rates_of
+from sim.play.pools import NO_POOL, is_by_host, parse_pools, pool_names, read_networks
 from sim.play.roster import HOSTS_MAX, TOO_MANY, Roster
 from sim.play.site import TIMEOUT_MS
-from sim.play.tables import Table
+from sim.play.tables import Table, parse_count, parse_text
 from sim.play.times import HOUR_MS, parse_ms, time_text
 
 T = TypeVar("T")
@@ -40,6 +41,7 @@ KEYS = (
     "lifetime",
     "timeout",
     "plan",
+    "networks",
     "pool",
     "expect",
     "event",
@@ -65,17 +67,18 @@ def load(path: Path) -> Deployment:
     top = Table.read(path)
     top.allow(KEYS)
     roster = Roster()
-    iprange = top.need("iprange", lambda value: str(parse_range(_text(value))), '"10.32.0.0/22"')
+    ranges = top.need("iprange", read_ranges, '"10.32.0.0/22"')
     hosts = tuple(top.need("hosts", roster.add, "3"))
     founders = top.get("founders", partial(check_founders, hosts), len(hosts))
     duration_ms = top.need("duration", _length, '"30m"')
     if duration_ms > DURATION_MS_MAX:
         raise top.error(["duration"], f"duration: at most {time_text(DURATION_MS_MAX)} can be simulated")
-    plan = top.get("plan", lambda value: load_plan(path.parent / _text(value)), None)
+    plan = top.get("plan", lambda value: load_plan(path.parent / parse_text(value)), None)
     events = _events(top, roster, duration_ms)
     rates = _by_host(top, "starts_per_minute", roster, _rate, 0.0)
     lifetimes = _by_host(top, "lifetime", roster, _length, 0)
-    pools = _by_host(top, "pool", roster, partial(_pool, plan), "")
+    networks = read_networks(top, ranges)
+    pools = _pools(top, roster, pool_names(plan, networks, ranges))
     loads = {
         host: Load(rates_of(host, rates[host], events, duration_ms), lifetimes[host], pools[host])
         for host in roster.group_of
@@ -83,8 +86,10 @@ def load(path: Path) -> Deployment:
     timeout_ms = top.get("timeout", lambda value: round(check_timeout(_length(value) / 1_000) * 1_000), TIMEOUT_MS)
     expect = top.table("expect")
     expect.allow(("refused", "delayed"))
-    most = {key: expect.need(key, partial(_count, least=0, most=STARTS_MAX), "") for key in expect.values}
-    deployment = Deployment(iprange, roster, hosts, founders, loads, duration_ms, timeout_ms, plan, events, most)
+    most = {key: expect.need(key, partial(parse_count, least=0, most=STARTS_MAX), "") for key in expect.values}
+    deployment = Deployment(
+        ranges, roster, hosts, founders, loads, duration_ms, timeout_ms, plan, networks, events, most
+    )
     _check_size(top, deployment)
     return deployment
 
@@ -100,9 +105,18 @@ def load_plan(path: Path) -> Plan:
         raise file.error(keys if isinstance(keys, list) else [], error.message) from None
 
 
+def read_ranges(value: object) -> tuple[Cidr, ...]:
+    """Return the ranges of `iprange` as `Config` reads them, or raise RequestError."""
+    ranges = parse_ranges(value)
+    if not ranges:
+        raise RequestError('iprange needs at least one range, such as "10.32.0.0/22"')
+    check_ranges(ranges, "iprange")
+    return ranges
+
+
 def check_founders(hosts: Sequence[str], value: object) -> int:
     """Return how many of these hosts form the ring, or raise RequestError."""
-    return _count(value, least=1, most=len(hosts))
+    return parse_count(value, least=1, most=len(hosts))
 
 
 def _check_size(top: Table, deployment: Deployment) -> None:
@@ -118,6 +132,13 @@ def _by_host(top: Table, key: str, roster: Roster, parse: Callable[[object], T],
     if not isinstance(top.values.get(key), dict):
         return dict.fromkeys(roster.group_of, top.get(key, parse, default))
     return dict.fromkeys(roster.group_of, default) | _of_named_hosts(top.table(key), roster, parse)
+
+
+def _pools(top: Table, roster: Roster, known: Collection[str]) -> dict[str, dict[str, float]]:
+    parse = partial(parse_pools, known)
+    if is_by_host(top.values.get("pool")):
+        return _by_host(top, "pool", roster, parse, {NO_POOL: 1.0})
+    return dict.fromkeys(roster.group_of, top.get("pool", parse, {NO_POOL: 1.0}))
 
 
 def _of_named_hosts(table: Table, roster: Roster, parse: Callable[[object], T]) -> dict[str, T]:
@@ -197,7 +218,7 @@ def _filled(table: Table, event: Event, roster: Roster, present: list[str]) -> E
         case Kind.SPLIT:
             return replace(event, sides=table.need(event.kind, roster.sides, ""))
         case Kind.BURST:
-            starts = table.need(event.kind, partial(_count, least=1, most=BURST_MAX), "")
+            starts = table.need(event.kind, partial(parse_count, least=1, most=BURST_MAX), "")
             return replace(event, amount=starts, hosts=table.get("on", hosts, tuple(present)))
         case Kind.LOSS:
             return replace(event, amount=table.need(event.kind, parse_loss, ""))
@@ -224,12 +245,6 @@ def _rates(table: Table, roster: Roster) -> dict[str, float]:
 # ── values ────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _text(value: object) -> str:
-    if not isinstance(value, str):
-        raise RequestError(f"write a text in quotes, not {value!r:.40}")
-    return typed(value)
-
-
 def _length(value: object) -> int:
     if not (ms := parse_ms(value)):
         raise RequestError("write a time above 0")
@@ -249,12 +264,6 @@ def _rate(value: object) -> float:
     return value
 
 
-def _count(value: object, least: int, most: int) -> int:
-    if type(value) is not int or not least <= value <= most:
-        raise RequestError(f"write a whole number from {least} to {most}, not {value!r:.40}")
-    return value
-
-
 def parse_loss(value: object) -> int:
     """Return a share such as `10%` per mille, or raise RequestError."""
     number, sign, rest = typed(str(value)).partition("%")
@@ -264,12 +273,3 @@ def parse_loss(value: object) -> int:
     except ValueError:
         pass
     raise RequestError(f'write a share from "0.1%" to "100%", not {value!r:.40}')
-
-
-def _pool(plan: Plan | None, value: object) -> str:
-    name = _text(value)
-    if plan is None or not plan.pool:
-        raise RequestError('name an address plan that has this pool: plan = "plan.toml"')
-    if name not in plan.pool:
-        raise RequestError(f"the plan has no pool {name!r:.80}: {probably_meant(name, plan.pool)}")
-    return name

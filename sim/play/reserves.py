@@ -19,7 +19,7 @@ def watch_sides(site: Site, deployment: Deployment, containers: Containers) -> l
     """Return a watch for each side of each split, and for each pool that the side uses."""
     watches = []
     for isolation in deployment.isolations():
-        for pool in dict.fromkeys(deployment.loads[host].pool for host in isolation.hosts):
+        for pool in dict.fromkeys(pool for host in isolation.hosts for pool in deployment.loads[host].pools):
             watches.append(ReserveWatch(site, deployment, containers, isolation, pool))
     return watches
 
@@ -37,7 +37,7 @@ class ReserveWatch:
         self._peers_at_start: set[str] = set()
         self._site = site
         self._containers = containers
-        self._users = [host for host in isolation.hosts if deployment.loads[host].pool == pool]
+        self._users = [host for host in isolation.hosts if pool in deployment.loads[host].pools]
         site.world.loop.after(isolation.from_ms, self._begin)
         site.world.loop.after(isolation.until_ms, self.end)
 
@@ -52,7 +52,7 @@ class ReserveWatch:
 
     def count_refusals(self) -> None:
         """Bring the last point up to date."""
-        self.reserve.refused[-1] = sum(self._containers.refused[host] for host in self._users)
+        self.reserve.refused[-1] = self._containers.refused_on(self._users, self.reserve.pool)
 
     def end(self) -> None:
         """The split is over, or the run is."""
@@ -65,7 +65,7 @@ class ReserveWatch:
         reserve.free_at_end = self._free()
         reserve.fewest_free = min(reserve.fewest_free, reserve.free_at_end)
         reserve.has_lost_hosts = not self._peers_at_start <= self._site.running_among(reserve.hosts)
-        taken = self._containers.running_on(self._users) - reserve.running_at_start
+        taken = self._containers.running_on(self._users, reserve.pool) - reserve.running_at_start
         if reserve.lasted_ms is None and taken > 0 and not reserve.has_lost_hosts:
             passed_ms = reserve.until_ms - reserve.from_ms
             reserve.would_last_ms = passed_ms + passed_ms * reserve.free_at_end // taken
@@ -74,7 +74,7 @@ class ReserveWatch:
         self.has_begun = True
         self.reserve.free_at_start = self.reserve.fewest_free = self._free()
         self._peers_at_start = self._site.running_among(self.reserve.hosts)
-        self.reserve.running_at_start = self._containers.running_on(self._users)
+        self.reserve.running_at_start = self._containers.running_on(self._users, self.reserve.pool)
         self._look()
 
     def _look(self) -> None:
@@ -83,8 +83,8 @@ class ReserveWatch:
             self._site.world.loop.after(LOOK_MS, self._look)
 
     def _note_lack(self) -> None:
-        unserved = self._containers.unserved_on(self._users)
-        waiting = self._containers.waiting_on(self._users)
+        unserved = self._containers.unserved_on(self._users, self.reserve.pool)
+        waiting = self._containers.waiting_on(self._users, self.reserve.pool)
         if not unserved and not waiting:
             return
         free = self._free()

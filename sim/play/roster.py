@@ -10,7 +10,7 @@ from ringipam.errors import RequestError
 from ringipam.model.names import check_name, host_named
 from ringipam.model.text import probably_meant, typed
 
-HOSTS_MAX = 100
+HOSTS_MAX = 250
 """How many hosts can run at a time."""
 TOO_MANY = f"at most {HOSTS_MAX} hosts can be simulated at a time"
 NAMED_MAX = 5

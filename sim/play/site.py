@@ -12,7 +12,8 @@ from ringipam.api.request import Verb
 from ringipam.core.events import Effect, Event
 from ringipam.core.peer import Peer
 from ringipam.errors import DaemonUnreachableError, NotReadyError, RequestError, RingIpamError
-from ringipam.model.address import Range
+from ringipam.features.networks.requests import CreateNetwork
+from ringipam.model.address import Cidr, Range
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, Init, Mode
 from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan
@@ -42,7 +43,7 @@ class _NoTrace(Trace):
 
 
 class Site:
-    """Its hosts are in their ring and know the plan. Whatever lets time pass can raise Violation.
+    """Its hosts are in their ring and know the plan and the networks. Whatever lets time pass can raise Violation.
 
     The first `founding` hosts form the ring together. The other hosts join it one after another, and `joined`
     gets how many have done so, and how many will.
@@ -53,10 +54,11 @@ class Site:
         roster: Roster,
         hosts: Sequence[str],
         founding: int,
-        iprange: str,
+        ranges: Sequence[Cidr],
         plan: Plan | None,
         seed: int,
         *,
+        networks: Sequence[CreateNetwork] = (),
         joined: Callable[[int, int], object] = lambda done, total: None,
         keeps_logs: bool = False,
     ) -> None:
@@ -65,7 +67,7 @@ class Site:
         self.world = world = World(
             seed,
             founders,
-            iprange,
+            list(map(str, ranges)),
             None,
             copies=COPIES,
             older_ring_ms=OLDER_RING_MS,
@@ -98,7 +100,18 @@ class Site:
             except RequestError as error:
                 raise RequestError(f"the hosts refuse the plan: {error.message}") from None
             self.settle()
+        if networks:
+            self._create(founders[0], networks)
         self._zero = world.loop.now
+
+    def _create(self, host: str, networks: Sequence[CreateNetwork]) -> None:
+        for network in networks:
+            try:
+                self.perform(host, network)
+            except RingIpamError as error:
+                raise RequestError(f"the hosts refuse the network {network.name}: {error.message}") from None
+        self.world.run_for(SHARE_MS_MAX)  # some hosts ask for parts of a new network
+        self.settle()
 
     @property
     def now_ms(self) -> int:
@@ -184,6 +197,11 @@ class Site:
         spans = next(filter(None, (self._issuable(user, pool) for user in self._running(users))), [])
         return sum(peer.space.count(*span) for peer in self._running(hosts) for span in spans)
 
+    def subnet_of(self, pool: str) -> Cidr | None:
+        """The subnet of a pool; None if no running host knows the pool."""
+        known = (peer.planned.pools.all for peer in self._running(list(self.world.hosts)))
+        return next((pools[pool].subnet for pools in known if pool in pools), None)
+
     def running_among(self, names: Sequence[str]) -> set[str]:
         """The peers of these hosts that run now."""
         return {peer.state.me for peer in self._running(names)}
@@ -192,8 +210,8 @@ class Site:
         pools = peer.planned.pools
         if pool and pool not in pools.all:
             return []
-        subnet = pools.all[pool].subnet if pool else self.world.address_range
-        return pools.available(subnet.range, subnet.issuable)
+        subnets = [pools.all[pool].subnet] if pool else [source.subnet for source in peer.state.ranges.default]
+        return [span for subnet in subnets for span in pools.available(subnet.range, subnet.issuable)]
 
     def _running(self, names: Sequence[str]) -> Iterator[Peer]:
         for name in names:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Self, TypeVar
 
 from ringipam.errors import RequestError
-from ringipam.model.text import place_in_toml, probably_meant, read_text
+from ringipam.model.text import place_in_toml, probably_meant, read_text, typed
 
 T = TypeVar("T")
 
@@ -63,7 +63,8 @@ class Table:
         try:
             yield
         except RequestError as error:
-            raise self.error([key], f"{key}: {error.message}") from None
+            names_key = error.message.startswith(f"{key} ")
+            raise self.error([key], error.message if names_key else f"{key}: {error.message}") from None
 
     def table(self, key: str) -> Table:
         values = self.values.get(key, {})
@@ -76,3 +77,15 @@ class Table:
         if not isinstance(listed, list) or not all(isinstance(values, dict) for values in listed):
             raise self.error([key], f"begin each {key} with a line [[{key}]]")
         return [Table(self.file, self.text, values, (*self.keys, key, at)) for at, values in enumerate(listed)]
+
+
+def parse_text(value: object) -> str:
+    if not isinstance(value, str):
+        raise RequestError(f"write a text in quotes, not {value!r:.40}")
+    return typed(value)
+
+
+def parse_count(value: object, least: int, most: int) -> int:
+    if type(value) is not int or not least <= value <= most:
+        raise RequestError(f"write a whole number from {least} to {most}, not {value!r:.40}")
+    return value

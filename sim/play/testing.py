@@ -8,13 +8,13 @@ from math import inf
 from pathlib import Path
 
 from ringipam.errors import NotReadyError, RequestError
-from ringipam.model.address import Network, parse_range
+from ringipam.model.address import Network
 from ringipam.model.arguments import as_number
 from ringipam.model.names import names_text
 from sim.play.client import Host
 from sim.play.deployment import Event, Kind
 from sim.play.operator import Operator
-from sim.play.reading import check_founders, load_plan, parse_delay, parse_loss
+from sim.play.reading import check_founders, load_plan, parse_delay, parse_loss, read_ranges
 from sim.play.roster import NAMED_MAX, Roster
 from sim.play.site import AGREE_MS_MAX, LOOK_MS, Sides, Site
 from sim.play.times import parse_ms, time_text
@@ -37,7 +37,8 @@ class Cluster:
     The first `founders` hosts form the ring, and the others join it. By default all hosts are founders, and own equal
     shares. `founders=1` is a cluster that `ringipam setup` makes host by host, where later hosts own far less.
 
-    `plan` is the file of an address plan. The same `seed` and the same calls give the same results.
+    `iprange` is one range or a list, as in `Config`. `plan` is the file of an address plan. The same `seed` and the
+    same calls give the same results.
 
     Time passes only within a call. That call raises Violation if two hosts ever own or lease the same address.
 
@@ -49,7 +50,7 @@ class Cluster:
     def __init__(
         self,
         hosts: int | Mapping[str, int] = 3,
-        iprange: str | Network = "10.32.0.0/24",
+        iprange: str | Network | Sequence[str | Network] = "10.32.0.0/24",
         *,
         founders: int | None = None,
         plan: str | Path | None = None,
@@ -57,13 +58,13 @@ class Cluster:
     ) -> None:
         roster = Roster()
         names = roster.add(hosts)
-        whole = str(parse_range(str(iprange)))
+        ranges = read_ranges(iprange)
         try:
             founding = len(names) if founders is None else check_founders(names, founders)
         except RequestError as error:
             raise RequestError(f"founders: {error.message}") from None
         address_plan = None if plan is None else load_plan(Path(plan))
-        self._site = Site(roster, names, founding, whole, address_plan, seed, keeps_logs=True)
+        self._site = Site(roster, names, founding, ranges, address_plan, seed, keeps_logs=True)
         self._operator = Operator(self._site, _OwnContainers(), (), inf)
         self._hosts = {name: Host(self._site, name) for name in names}
         self._splits: list[tuple[list[object], Sides]] = []

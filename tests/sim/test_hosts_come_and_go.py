@@ -11,7 +11,7 @@ from ringipam_sim import Cluster
 from sim.play.reading import load
 
 FILE = """
-hosts = { old = 60, stays = 1 }
+hosts = { old = 150, stays = 1 }
 iprange = "10.32.0.0/16"
 starts_per_minute = 1
 duration = "1h"
@@ -22,7 +22,7 @@ leave = "old"
 
 [[event]]
 at = "%s"
-join = 60
+join = 150
 """
 
 
@@ -43,5 +43,5 @@ def test_a_file_counts_the_hosts_that_run_at_each_join(tmp_path: Path) -> None:
     assert len(load(path).events) == 2
 
     path.write_text(FILE % "5m")
-    with pytest.raises(RequestError, match="at most 100 hosts"):
+    with pytest.raises(RequestError, match="at most 250 hosts"):
         load(path)

@@ -318,7 +318,7 @@ def test_a_calm_host_counts_the_silence_of_its_daemon() -> None:
 
 def test_among_a_hundred_figures_take_7_s_a_frozen_daemon_15_s_and_a_crash_10_s() -> None:
     roster = Roster()
-    world = calmed(Site(roster, roster.add(100), 1, "10.32.0.0/16", None, 1).world)
+    world = calmed(Site(roster, roster.add(100), 1, [parse_cidr("10.32.0.0/16")], None, 1).world)
     world.run_for(2 * SLOW_MS)  # a host publishes small changes at most once in 55 s
 
     work = check_figures(world, list(world.hosts)[1::2], 7_000)
