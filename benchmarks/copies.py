@@ -23,7 +23,7 @@ from ringipam.api.leases import Allocate, Release
 from ringipam.core.wire.codec import encode
 from ringipam.core.wire.leases import CompareReplica, CopyLeases, DropReplica, ReplicaDiffers, ReplicaStored
 from ringipam.core.wire.links import Envelope, Message
-from sim.world.cluster import World
+from sim.assembly import World
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
 

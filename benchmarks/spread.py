@@ -26,10 +26,10 @@ from statistics import median
 
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.core.durable import Change, PutTokens
+from sim.assembly import World
 from sim.checkers import Checker
 from sim.measure.mesh import LINKS, mesh
 from sim.measure.traffic import Counts, Traffic
-from sim.world.cluster import World
 from sim.world.host import Host
 
 PEERS = (1_000, 10_000)

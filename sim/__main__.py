@@ -16,18 +16,17 @@ from pathlib import Path
 from typing import TextIO
 
 from ringipam.errors import RequestError
-from sim import features
 from sim.checkout import COMMAND, require_checkout
-from sim.explore import command as explore_command
-from sim.faults import KINDS
+from sim.commands import explore as explore_command
+from sim.commands import features, mutants
 from sim.faults.situations import SITUATIONS
 from sim.measure import report
-from sim.mutants import command as mutants
 from sim.mutants import known
+from sim.plan import seeds
 from sim.play import command as play_command
 from sim.runs import profiles, scenarios
 from sim.runs.campaign import Summary, campaign
-from sim.runs.plan import seeds
+from sim.runs.faults import KINDS
 from sim.runs.run import Plan, Result, Run
 from sim.runs.saved import load, save
 from sim.shrink.shortened import Progress, as_json, in_words
@@ -133,9 +132,7 @@ def _parser() -> argparse.ArgumentParser:
     broken.set_defaults(do=_mutants)
     kinds = commands.add_parser("faults", help="the kinds of faults there are, each with its tier")
     kinds.set_defaults(do=_show_faults)
-    for daemon in features.modules("daemon"):
-        if hasattr(daemon, "add_parser"):
-            daemon.add_parser(commands)
+    features.add_parsers(commands)
     report.add_parser(commands)
     scenarios.add_parser(commands)
     return parser

@@ -38,7 +38,7 @@ from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts, ShowStatus, ShowUsage
 from ringipam.features.page.requests import ShowHosts, ShowMap
 from ringipam.model.address import parse_cidr
-from sim.world.cluster import World
+from sim.assembly import World
 
 FIRST_VIEW_BAR_MS = 300.0
 FIRST_VIEW_BAR_KB = 200.0

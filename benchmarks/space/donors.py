@@ -16,9 +16,9 @@ from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.space import Denied, Grant, SpaceRequest
 from ringipam.model.address import parse_cidr
+from sim.assembly import World
 from sim.measure.predict import light_checkers, percentiles
 from sim.measure.standing import standing
-from sim.world.cluster import World
 
 HOSTS = 100
 SETTLED_MS = 15_000

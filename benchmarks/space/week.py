@@ -13,11 +13,12 @@ from time import process_time
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.settings import Settings
 from ringipam.model.address import Cidr
+from sim.assembly import World
 from sim.checkers import Checker
 from sim.measure.predict import light_checkers
 from sim.measure.standing import standing
-from sim.world.cluster import Request, World
 from sim.world.host import Host
+from sim.world.requests import Request
 
 IPRANGE = "10.32.0.0/20"
 SUBNET_SIZE = 64

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import Leave
 from ringipam.api.host import CHECKED_MS, CheckGateway, GatewayAllowed
@@ -26,13 +25,12 @@ from ringipam.core.wire.leases import AddressQuery
 from ringipam.core.wire.links import Envelope
 from ringipam.model.address import Range
 from ringipam.model.lease import STATIC, VIA, Lease, as_claimed, spare_pool
-from sim.actors.workload import UNLUCKY
+from sim.assembly import World
 from sim.checkers.base import Checker
 from sim.checkers.holders.use import WRONG_OFF, EachAddressHasOneUser, Use
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.names import UNLUCKY
+from sim.world.requests import Request
 
 GATEWAY = "gateway"
 PAUSE_MS = 700
@@ -64,6 +62,8 @@ class _Add:
 
 
 class NamedGateways(Checker):
+    world: World
+
     def __init__(self, world: World, uses: EachAddressHasOneUser, notice: Callable[[str], None], until_ms: int) -> None:
         """`notice` tells the daemon of a host that its addresses have changed. No gateway stays after `until_ms`."""
         super().__init__(world)

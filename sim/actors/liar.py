@@ -16,7 +16,7 @@ from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.core.wire.rounds import AskRemoval, LeaveConfirmed, LeaveNotice, PromiseRemoval, RoundOver
 from ringipam.core.wire.space import Denial, Denied, Dispute, Grant, Rest, SpaceRequest
 from ringipam.model.address import Range
-from sim.world.cluster import World
+from sim.assembly import World
 from sim.world.host import Host
 
 GHOST = "ghost.000000000000"
@@ -29,6 +29,8 @@ INVENTED = 10
 
 class Liar(Host):
     """A host that sends lies instead of running a peer. `kinds` are names from `LIES`."""
+
+    world: World
 
     def __init__(self, world: World, original: Host, kinds: tuple[str, ...]) -> None:
         rng = world.stream("liar")

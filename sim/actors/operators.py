@@ -9,27 +9,24 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringipam.api.cluster import AddRange, Connect, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import ClaimAddress, LeaseList, Leases, Release
-from ringipam.api.request import Verb
+from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowConflicts, ShowPeers, ShowStatus
 from ringipam.core.peer import Peer
+from ringipam.core.rng import Rng
 from ringipam.core.settings import name_of
 from ringipam.errors import NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.model.address import parse_address
-from ringipam.model.lease import VIA, spare_pool
-from sim.actors.orders import DECIDED_MS, TIMEOUT_MS, Orders
-from sim.actors.workload import UNLUCKY
+from ringipam.model.lease import VIA, Lease, spare_pool
+from sim.assembly import World
 from sim.faults.fault import crash_for
-
-if TYPE_CHECKING:
-    from ringipam.api.request import Answer
-    from ringipam.core.rng import Rng
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.orders import DECIDED_MS, TIMEOUT_MS, Orders
+from sim.world.host import Host
+from sim.world.names import UNLUCKY
+from sim.world.requests import Request
 
 ROUND_MS = 2_000
 """The mean time between two looks at a host, by any operator."""
@@ -52,6 +49,8 @@ Then = Callable[[Any], None]
 
 
 class Operators(Orders):
+    world: World
+
     def __init__(self, world: World, given_up: tuple[str, ...]) -> None:
         super().__init__(world)
         self._given_up = list(given_up)

@@ -3,27 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import Apply
-from ringipam.model.address import Cidr, address_text
+from ringipam.core.rng import Rng
+from ringipam.model.address import address_text
 from ringipam.model.plan import Plan, Pool
-
-if TYPE_CHECKING:
-    from ringipam.core.rng import Rng
-    from sim.world.cluster import World
+from sim.assembly import World
+from sim.world.names import NAMES, pool_subnet
 
 PLANNED = 250
 """The share of seeds, in per mille, in which there are pools."""
 PAUSE_MS = 12_000
 TAG = "edge"
-NAMES = ("pods", "public", "spare")
-
-
-def pool_subnet(name: str, address_range: Cidr) -> Cidr:
-    """The subnet of a pool, which is the same in all plans of a run."""
-    quarter = address_range.size // 4
-    return Cidr(address_range.start + (1 + NAMES.index(name)) * quarter, address_range.prefix_len + 2)
 
 
 class Planners:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.durable import Change, PutRegistration, PutRound
@@ -12,19 +11,18 @@ from ringipam.core.settings import name_of
 from ringipam.core.wire.links import Envelope, Recall
 from ringipam.core.wire.rounds import QueryRound
 from ringipam.model.lease import VIA, Lease
+from sim.assembly import World
 from sim.checkers.base import Checker
+from sim.checkers.holders.use import EachAddressHasOneUser
 from sim.faults.departures import STAY, others, spare
 from sim.faults.fault import Fault, crash_for, cut_for
 from sim.faults.mistakes import AWAY_MS
-from sim.features.feature import TIMEOUT_MS
-
-if TYPE_CHECKING:
-    from sim.checkers.holders.use import EachAddressHasOneUser
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.requests import Request
 
 USER, CLAIMANT = "user:wavers", "after-the-takeover"
 EARLIER, LATER = "user:before-the-takeover-", "user:after-the-takeover"
+TIMEOUT_MS = 8_000
 TURN_MS = 5_000
 LATE_MS = 2_500
 PATIENCE_MS = 400
@@ -117,6 +115,8 @@ class _UnheardRemoval:
 class UnheardRemovalIsInDoubt(Checker):
     """A coordinator issues no address of a removed host, once a member has said that this host has gone on (S10)."""
 
+    world: World
+
     def __init__(self, world: World, uses: EachAddressHasOneUser, after_ms: int) -> None:
         super().__init__(world)
         self._uses = uses
@@ -162,6 +162,8 @@ class UnheardRemovalIsInDoubt(Checker):
 class UnheardTakeoverIsWithheld(Checker):
     """That coordinator comes back cut off. It issues nothing that it took before it hears a member (S10)."""
 
+    world: World
+
     def __init__(self, world: World, after_ms: int) -> None:
         super().__init__(world)
         self._withholds = ""
@@ -205,6 +207,8 @@ class RemovedCoordinatorChangesNoLease(Checker):
 
     No member that has stored the new user may go back to the former one (S29).
     """
+
+    world: World
 
     def __init__(self, world: World, after_ms: int) -> None:
         super().__init__(world)

@@ -6,18 +6,17 @@ addresses on its own interfaces. Devices ask the network first, too, so they tak
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.api.leases import AllocateBlock, ClaimAddress
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.model.address import Range, address_text, parse_cidr
+from sim.assembly import World
 from sim.checkers.base import Checker, answers
+from sim.checkers.holders.use import EachAddressHasOneUser
 from sim.faults.situations import DEVICES
-
-if TYPE_CHECKING:
-    from sim.checkers.holders.use import EachAddressHasOneUser
-    from sim.world.cluster import Request, World
+from sim.world.requests import Request
 
 NETWORK = parse_cidr("10.0.0.0/27")
 """The hosts are in a part of their range."""

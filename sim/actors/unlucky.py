@@ -6,16 +6,13 @@ makes an ordinary request: a new container with a fixed address, which ends at o
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import ClaimAddress, Leased, Release
+from ringipam.model.address import Range
 from ringipam.model.lease import VIA
-from sim.actors.workload import UNLUCKY
-
-if TYPE_CHECKING:
-    from ringipam.model.address import Range
-    from sim.checkers.holders.use import EachAddressHasOneUser
-    from sim.world.cluster import Request, World
+from sim.assembly import World
+from sim.checkers.holders.use import EachAddressHasOneUser
+from sim.world.names import UNLUCKY
+from sim.world.requests import Request
 
 PAUSE_MS, TIMEOUT_MS = 500, 1_000
 

@@ -28,22 +28,15 @@ from ringipam.api.request import Verb
 from ringipam.core.rng import Rng
 from ringipam.errors import NoSpaceError
 from ringipam.model.address import Cidr, Range
-from ringipam.model.lease import BLOCK, SPARE, VIA, Lease
-from sim.actors.planners import NAMES
-from sim.checkers.base import answers, parts
+from ringipam.model.lease import BLOCK, VIA, Lease
+from sim.assembly import World
+from sim.checkers.base import answers
 from sim.checkers.leases.idempotence import NETWORK
-from sim.world.cluster import Request, World
+from sim.world.names import NAMES, OTHERS
+from sim.world.requests import Request, parts
 
 ADDED = 250
 """The share of requests, in per mille, that name an added range, once there is one."""
-PRINTER = "printer"
-"""The ids of devices that operators claim by hand begin with it."""
-BRIDGE, UNLUCKY = "bridge", "unlucky"
-"""The same for blocks that stay for long, and for the containers of sim/actors/unlucky.py."""
-KEPT_POD = "kept-pod"
-"""The same for the containers of sim/features/pods."""
-OTHERS = (SPARE, "group:", PRINTER, BRIDGE, UNLUCKY, KEPT_POD)
-"""Beginnings of the ids of leases that are not for users."""
 TOGETHER = {"addresses": "2"}
 """The label of leases that were allocated together. They are released together."""
 

@@ -2,48 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
-from ringipam.api.cluster import Leave, Rejoin
-from ringipam.api.leases import AllLeased, AllocateAll, Leased, Reconcile, Release
+from ringipam.api.leases import AllLeased, Leased
 from ringipam.api.request import Verb
 from ringipam.core import keys
 from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
-from ringipam.core.events import Effect, Event
 from ringipam.model.lease import LASTING, spare_pool
-
-if TYPE_CHECKING:
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
-
-
-def releases(verb: Verb) -> bool:
-    """Whether this request can release leases."""
-    match verb:
-        case Release():
-            return True
-        case Reconcile():
-            return not verb.dry_run
-        case Leave() | Rejoin():
-            return verb.drop_leases
-        case _:
-            return False
-
-
-def frees(verb: Verb, lease: Lease) -> bool:
-    """Whether this request can release a lease of the host that it is sent to."""
-    if isinstance(verb, Release):
-        return verb.id == lease.id and verb.lease in (None, lease.lease)
-    if isinstance(verb, Reconcile):
-        listed = lease.id in verb.live or lease.class_ != "container"
-        return not verb.dry_run and not listed and verb.labels.items() <= lease.labels.items()
-    return releases(verb)
-
-
-def parts(verb: Verb) -> tuple[Verb, ...]:
-    """The requests for single addresses that a request consists of."""
-    return verb.requests if isinstance(verb, AllocateAll) else (verb,)
+from sim.world.cluster import BareWorld
+from sim.world.requests import Request, parts
+from sim.world.watcher import Watcher
 
 
 def containers(request: Request) -> list[tuple[Verb, Leased]]:
@@ -95,45 +63,11 @@ class Violation(Exception):  # noqa: N818  the word of the field
         self.text = text
 
 
-class Checker:
-    """The world calls the methods that a subclass overrides."""
+class Checker(Watcher):
+    """Overrides the methods for the moments that it needs, and calls `fail` when its property is broken."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         self.world = world
 
     def fail(self, text: str) -> NoReturn:
         raise Violation(type(self).__name__, f"at {self.world.elapsed_ms} ms: {text}")
-
-    def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
-        """After every step of a peer; `event` is None for its start."""
-
-    def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
-        """After a step that has effects, or in which a user asked or cancelled."""
-
-    def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
-        """After a step with `changes` for the disk."""
-
-    def committed(self, host: Host, changes: tuple[Change, ...]) -> None: ...
-
-    def restarted(self, host: Host) -> None:
-        """A new process has its peer, which has done nothing yet."""
-
-    def crashed(self, host: Host) -> None: ...
-
-    def rebooted(self, host: Host) -> None:
-        """The machine of a host that has just crashed has lost power."""
-
-    def wiped(self, host: Host) -> None:
-        """The disk of a host that is down was emptied or put back to an earlier state."""
-
-    def asked(self, request: Request) -> None: ...
-
-    def answered(self, request: Request) -> None: ...
-
-    def healed(self) -> None:
-        """All faults have ended."""
-
-    def settled(self) -> None:
-        """All rings are equal, all orders are carried out, and every host has noticed its mistakes."""
-
-    def finished(self) -> None: ...

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, Source
 from ringipam.core.peer import Peer
@@ -13,10 +12,8 @@ from ringipam.model.address import Cidr, Range, parse_address
 from ringipam.model.closed import RETIRED, read_closed
 from ringipam.model.lease import BLOCK, group_id
 from ringipam.model.plan import Plan, read_documents
-from sim.actors.planners import pool_subnet
-
-if TYPE_CHECKING:
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.names import pool_subnet
 
 
 def sources(verb: Allocate, ranges: Sequence[Cidr], host: Host) -> list[Source]:

@@ -6,12 +6,13 @@ from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.model.lease import BLOCK, STATIC, Lease
-from sim.actors.workload import BRIDGE
+from sim.assembly import World
 from sim.checkers.rounds.adoption import AdoptedClaimsStay
 from sim.faults import departures
 from sim.faults.fault import A, Fault, Kind
 from sim.faults.losses import may_lose
-from sim.world.cluster import Request, World
+from sim.world.names import BRIDGE
+from sim.world.requests import Request
 
 CLAIMS = 3
 COPIED_MS = 2_000

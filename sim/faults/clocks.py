@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind
-from sim.world.cluster import World
 
 DRIFT_MAX = 45
 """In per mille. Two such clocks are within 10 % of each other's speed, as groups assume."""

@@ -9,10 +9,10 @@ from ringipam.core.durable import PutRound
 from ringipam.core.events import Send
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.rounds import AskRemoval, PromiseRemoval, RoundOver
+from sim.assembly import World
 from sim.faults.fault import A, B, Fault, Kind, crash_for, ring_everywhere
 from sim.faults.losses import may_lose
 from sim.faults.situations import OVERLAPS
-from sim.world.cluster import World
 from sim.world.host import Host
 
 STAY = 2

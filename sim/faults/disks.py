@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind, crash_for
-from sim.world.cluster import World
 from sim.world.disk import CALM_DELAY_MS
 
 

@@ -7,8 +7,8 @@ from dataclasses import asdict, dataclass
 from typing import Final, Literal, NamedTuple
 
 from ringipam.core.durable import Stored
+from sim.assembly import World
 from sim.faults.losses import is_repairing
-from sim.world.cluster import World
 
 A: Final = "A"
 B: Final = "B"

@@ -7,11 +7,9 @@ with it, so other faults go on meanwhile. The containers of a lost disk run on, 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.assembly import World
+from sim.world.host import Host
 
 COPIED_MS = 3_000
 """By this time after a fault, replicas have caught up."""

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
+from sim.assembly import World
 from sim.faults.departures import STAY, others, spare
 from sim.faults.fault import A, B, Fault, Kind, crash_for, cut_for
 from sim.faults.network import isolate
-from sim.world.cluster import World
 from sim.world.host import Host
 
 SECOND_DISKS = 2

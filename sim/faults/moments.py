@@ -12,10 +12,10 @@ from ringipam.core.wire.fields import Body
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Introduced
 from ringipam.core.wire.space import Denied, Grant
+from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind, crash_for
 from sim.faults.network import isolate
 from sim.faults.processes import KINDS as PROCESSES
-from sim.world.cluster import World
 from sim.world.host import Host
 
 Moment = Callable[[Host, object], bool]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind, cut_for
-from sim.world.cluster import World
 from sim.world.network import CALM_DELAY_MS
 
 

@@ -9,11 +9,11 @@ from ringipam.api.leases import Allocate
 from ringipam.core.wire.rounds import RoundOver
 from ringipam.model.address import parse_cidr
 from ringipam.model.config import Mode, parse_init
+from sim.assembly import World
 from sim.faults.departures import STAY, sends
 from sim.faults.fault import A, B, Fault, Kind, crash_for, cut_for, ring_everywhere
 from sim.faults.losses import may_lose, may_lose_disk
 from sim.faults.situations import OVERLAPS
-from sim.world.cluster import World
 from sim.world.host import Host
 
 AGAIN_MS = 500

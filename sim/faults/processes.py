@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from ringipam.core import keys
+from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind, crash_for, ring_everywhere
 from sim.faults.losses import may_lose
-from sim.world.cluster import World
 from sim.world.releases import DOWNGRADES
 
 

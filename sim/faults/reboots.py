@@ -10,17 +10,17 @@ from dataclasses import replace
 
 from ringipam.api.leases import Allocate
 from ringipam.model.lease import BLOCK, STATIC, Lease
-from sim.actors.workload import BRIDGE, OTHERS
+from sim.assembly import World
 from sim.checkers.base import Checker
 from sim.checkers.holders.use import EachAddressHasOneUser
 from sim.faults import mistakes, operators
 from sim.faults.fault import A, Fault, Kind, crash_for
-from sim.features.feature import TIMEOUT_MS
-from sim.world.cluster import World
 from sim.world.host import Host
+from sim.world.names import BRIDGE, OTHERS
 
 LATER, RESTARTS = 500, 600
 """The shares, in per mille, of a host's later crashes that are reboots too, and of containers that start again."""
+TIMEOUT_MS = 8_000
 START_MS = 3_000
 """Containers start within this time after their daemon."""
 

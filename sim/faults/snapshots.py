@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
+from sim.assembly import World
 from sim.faults.departures import STAY, others, spare
 from sim.faults.fault import B, Fault, Kind, cut_for
-from sim.world.cluster import World
 from sim.world.host import Host
 
 SHARE = 120

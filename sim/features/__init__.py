@@ -3,6 +3,7 @@
 A folder has those of these files that it needs:
 
 * `daemon.py`: the simulated daemon and kernel, and runs of the feature alone. `add_parser` gives them a command.
+  `STRICT` adds its users to strict runs, with a command, too (`campaign.py`).
 * `mixed.py`: `FEATURE`, its part in runs with all features (`feature.py`).
 * `deleting.py`: `Deleter`, which makes and deletes documents in runs with `--forgetting`.
 * `mutants.py`: `MUTANTS`, which seeds or exploration catch, and `TESTED`, which unit tests catch.
@@ -15,13 +16,11 @@ from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from ringipam.features import FEATURES
-
-if TYPE_CHECKING:
-    from sim.explore.search import Result
-    from sim.features.feature import Feature
+from sim.explore.search import Result
+from sim.features.feature import Feature
 
 
 def modules(kind: Literal["daemon", "mixed", "deleting", "mutants", "explore"]) -> list[ModuleType]:

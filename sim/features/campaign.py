@@ -1,4 +1,4 @@
-"""Strict runs with the users of one feature, which all draw a partition and a removal, and the command for them."""
+"""Campaigns of one feature: what it adds to strict runs, and the options and summary of its command."""
 
 from __future__ import annotations
 
@@ -9,31 +9,23 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import replace
+from dataclasses import dataclass
 from functools import partial
 
-from sim.faults import besides
-from sim.runs.plan import Plan, Result, seeds
-from sim.runs.run import Run
-
-FAULTS = "split", "removal"
-STRUCK = tuple(f"fault {kind}" for kind in FAULTS)
+from sim.assembly import World
+from sim.plan import Result, seeds
 
 
-def strict_run(seed: int, feature: str) -> Run:
-    """Return a run that has not started."""
-    plan = Plan(seed, copies=2, features=True, strict=True)
-    strict = Run(plan)
-    world = strict.world
-    for kind in FAULTS:
-        drawn = besides(world.stream(f"{kind} beside {feature}"), kind, 1, list(world.hosts), plan.faulty_ms)
-        strict.faults += [replace(fault, at_ms=plan.lulls.stretched(fault.at_ms + plan.quiet_ms)) for fault in drawn]
-    return strict
+@dataclass(frozen=True, slots=True)
+class StrictUsers:
+    """The users of one feature, for strict runs with a command of their own (sim/commands/features.py)."""
 
-
-def time_of_users(plan: Plan) -> tuple[int, int]:
-    """When the feature's users begin and end. They begin before the other users, who soon fill the range."""
-    return plan.quiet_ms // 2, plan.users_end_ms
+    command: str
+    does: str
+    start: Callable[[World, int, int], None]
+    """Starts the users and their checkers. It gets when they begin and end."""
+    situations: tuple[str, ...]
+    """The marks that the command counts."""
 
 
 def make_command(parser: argparse.ArgumentParser, run: Callable[[int], Result], counted: Sequence[str]) -> None:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from types import coroutine
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringipam.api.request import Answer, Verb, as_json
 from ringipam.errors import RingIpamError
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
+from sim.assembly import World
+from sim.world.requests import Request
 
 LOOK_MS = 20
 

@@ -1,21 +1,19 @@
-"""What a feature adds to runs with all features (world.py), and what such additions share."""
+"""What a feature adds to runs with all features (sim/runs/features.py), and what such additions share."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringipam.api.request import Verb
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
 from ringipam.model.plan import Plan
-
-if TYPE_CHECKING:
-    from sim.checkers.holders.use import EachAddressHasOneUser
-    from sim.faults.fault import Fault
-    from sim.world.cluster import World
+from sim.assembly import World
+from sim.checkers.holders.use import EachAddressHasOneUser
+from sim.faults.fault import Fault
 
 TIMEOUT_MS = 8_000
 LEASE_MS = 2_000

@@ -6,9 +6,10 @@ from dataclasses import dataclass, field
 
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.core.rng import Rng
+from sim.assembly import World
 from sim.checkers import Checker
-from sim.world.cluster import Request, World
 from sim.world.host import Host
+from sim.world.requests import Request
 
 BUSY_SHARE = 20
 """Under uneven load, one host in 20 is busy."""

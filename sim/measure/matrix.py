@@ -7,14 +7,15 @@ from dataclasses import asdict, dataclass
 from itertools import combinations
 
 from ringipam.core.rng import Rng
-from sim.checkers import Checker, Violation, all_checkers
+from sim.assembly import World
+from sim.checkers import Checker, Violation
 from sim.checkers.leases.truth import NoSpaceIsTrue
 from sim.checkers.members.healing import ConvergesInTime
+from sim.checkers.standard import all_checkers
 from sim.faults.fault import crash_for
 from sim.measure.load import Load, Pace
 from sim.measure.predict import percentiles
 from sim.measure.standing import SEEDS, standing
-from sim.world.cluster import World
 
 FACTORS: Mapping[str, tuple[str, ...]] = {
     "hosts": ("<10", "20-100", ">100"),

@@ -15,8 +15,8 @@ from ringipam.core.wire.claims import NOBODY, Claim
 from ringipam.core.wire.gossip import CompareMembers
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import ALL_ADDRESSES, parse_cidr
+from sim.assembly import World
 from sim.measure.standing import CLUSTER
-from sim.world.cluster import World
 
 LINKS = 32
 """The number of hosts that each host dials (core/settings.py). On average as many dial it."""

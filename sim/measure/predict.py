@@ -16,6 +16,7 @@ from dataclasses import asdict, dataclass, field
 
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.core.settings import Settings
+from sim.assembly import World
 from sim.checkers import Checker
 from sim.checkers.leases.answers import EveryRequestAnswered
 from sim.checkers.leases.judge import NobodyWasToldTwice
@@ -25,7 +26,6 @@ from sim.checkers.ownership.possession import NoAddressPossessedTwiceAmongMany
 from sim.measure.load import Load, Pace
 from sim.measure.standing import standing
 from sim.measure.traffic import Counts, Traffic
-from sim.world.cluster import World
 
 ADDRESSES_MIN = 8_192
 ADDRESSES_A_HOST = 32

@@ -10,8 +10,9 @@ from ringipam.core.settings import Settings
 from ringipam.core.wire.claims import NOBODY
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import ALL_ADDRESSES
-from sim.checkers import Checker, all_checkers
-from sim.world.cluster import World
+from sim.assembly import World
+from sim.checkers import Checker
+from sim.checkers.standard import all_checkers
 from sim.world.trace import Trace
 
 CLUSTER = "0123456789abcdef"

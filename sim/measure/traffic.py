@@ -9,7 +9,7 @@ from ringipam.core.wire.gossip import Compare, CompareMembers, Digest, Members, 
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.members import Ack, Introduce, Introduced, Ping, PingRequest
 from ringipam.core.wire.space import Denied, Grant, SpaceRequest
-from sim.world.cluster import World
+from sim.assembly import World
 
 PURPOSE: dict[type, str] = {
     **dict.fromkeys((SpaceRequest, Grant, Denied, Introduce, Introduced), "space"),

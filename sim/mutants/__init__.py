@@ -10,7 +10,6 @@ from contextlib import contextmanager
 
 from ringipam.errors import RequestError
 from sim.features import modules
-from sim.mutants.mutant import Edit, Explored, Mutant, Shown, edited
 from sim.mutants.rooms import (
     conflicts,
     core,
@@ -27,6 +26,7 @@ from sim.mutants.rooms import (
     rounds,
     unleased,
 )
+from sim.mutation import Edit, Explored, Mutant, Shown, edited
 
 __all__ = ["MUTANTS", "TESTED", "Edit", "Explored", "Mutant", "Shown", "applied", "known"]
 

@@ -16,8 +16,8 @@ from sim.checkers import Checker
 from sim.play.deployment import Deployment
 from sim.play.outcome import DELAYED_MS, Phase, Refusal, Side
 from sim.play.site import Site
-from sim.world.cluster import Request
 from sim.world.host import Host
+from sim.world.requests import Request
 
 RETRY_MS = 5_000
 

@@ -10,7 +10,7 @@ from ringipam.api.events import EventReport, EventsReport
 from ringipam.core.events import Effect, Event, Log
 from ringipam.model.times import time_text
 from sim.checkers import Checker
-from sim.world.cluster import World
+from sim.world.cluster import BareWorld
 from sim.world.host import Host
 
 RECENT_MAX = 500
@@ -26,7 +26,7 @@ LEVELS: dict[str, Literal["info", "warning", "error"]] = {
 class Logs(Checker):
     """Checks nothing. As in a real daemon, a start empties the log, and the numbers begin anew."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._lines: dict[str, deque[EventReport]] = {}
         self._started: dict[str, str] = {}

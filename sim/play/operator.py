@@ -17,8 +17,8 @@ from ringipam.errors import RingIpamError
 from sim.play.deployment import Event, Kind
 from sim.play.outcome import Healing
 from sim.play.site import LOOK_MS, TIMEOUT_MS, Site, sides_of
-from sim.world.cluster import Request
 from sim.world.network import CALM_DELAY_MS
+from sim.world.requests import Request
 
 RETRY_MS = 2_000
 

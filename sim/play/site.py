@@ -21,7 +21,7 @@ from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.ownership.possession import NoAddressPossessedTwice
 from sim.play.logs import Logs
 from sim.play.roster import Roster
-from sim.world.cluster import World
+from sim.world.cluster import BareWorld
 from sim.world.trace import Trace
 
 TIMEOUT_MS = round(TIMEOUT_S * 1_000)
@@ -64,7 +64,7 @@ class Site:
     ) -> None:
         self.roster = roster
         founders, self._joiners = hosts[:founding], hosts[founding:]
-        self.world = world = World(
+        self.world = world = BareWorld(
             seed,
             founders,
             list(map(str, ranges)),
@@ -72,8 +72,6 @@ class Site:
             copies=COPIES,
             older_ring_ms=OLDER_RING_MS,
             trace=_NoTrace(),
-            start=False,
-            checked=False,
         )
         world.strict = True  # no duplicate is excused
         world.watch(NoAddressLeasedTwice(world))

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from ringipam.errors import RequestError
-from sim.coverage import expected
+from sim.runs.coverage import expected
 from sim.runs.run import Plan, Result, Run, run
 from sim.runs.saved import dump
 

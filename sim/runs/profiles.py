@@ -6,20 +6,16 @@ of the promise: whoever could break one asks `World.keeps_assumptions` or `World
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.errors import RequestError
-from sim.checkers import all_checkers
+from sim.assembly import World
+from sim.checkers import Checker
 from sim.checkers.members.convergence import Convergence
 from sim.checkers.ownership.possession import NoAddressPossessedTwice
-from sim.faults import KINDS
+from sim.checkers.standard import all_checkers
 from sim.faults.fault import A, B
 from sim.faults.situations import SITUATIONS
-
-if TYPE_CHECKING:
-    from sim.checkers import Checker
-    from sim.runs.plan import Plan
-    from sim.world.cluster import World
+from sim.plan import Plan
+from sim.runs.faults import KINDS
 
 EVENTS = (*(name for name, kind in KINDS.items() if kind.tier == B), *SITUATIONS)
 """The events of tier B. A run of the damage profile has one."""

@@ -15,21 +15,23 @@ from ringipam.core.settings import AWAKE_MS
 from ringipam.model.address import Cidr, Range, address_text, parse_cidr
 from sim.actors.planners import PLANNED, Planners
 from sim.actors.workload import Script, Users
+from sim.assembly import World
 from sim.checkers import Violation
 from sim.checkers.base import Checker
 from sim.checkers.core.restarts import RisesFromEveryRecord
 from sim.checkers.members.healing import ConvergesInTime
-from sim.coverage import Marks
-from sim.faults import KINDS, Fault, besides, draw, plans, reboots, schedule, snapshots, upgrades
+from sim.faults import reboots, snapshots
+from sim.faults.fault import Fault
 from sim.features import modules
-from sim.features.world import RANGES, Features, second_ring
 from sim.mutants import applied, known
-from sim.runs import profiles
-from sim.runs.plan import Plan, Result
+from sim.plan import Plan, Result
+from sim.runs import plans, profiles
+from sim.runs.coverage import Marks
+from sim.runs.faults import KINDS, besides, draw, schedule, upgrades
+from sim.runs.features import RANGES, add_features, second_ring
+from sim.runs.limits import small_limits
 from sim.runs.variety import sparse, variety
-from sim.world.cluster import World
 from sim.world.host import Host
-from sim.world.limits import small_limits
 from sim.world.lulls import Lulls
 from sim.world.releases import released
 from sim.world.trace import Trace
@@ -142,7 +144,7 @@ class Run:
         )
         if plan.keeps_assumptions:
             self.users.shared_ids = 0  # ids of containers are unique
-        self.features = Features(world, plan) if plan.features else None
+        self.features = add_features(world, plan) if plan.features else None
         faults_rng = rng.fork()
         self.faults = _faults(world, plan, faults_rng) if plan.only is None else list(plan.only)
         self.planners = None

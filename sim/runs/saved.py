@@ -12,8 +12,9 @@ from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, Range, family_of, parse_address, parse_cidr, to_address
 from sim.actors.workload import Ask
-from sim.faults import KINDS, Fault
+from sim.faults.fault import Fault
 from sim.runs import profiles
+from sim.runs.faults import KINDS
 from sim.runs.run import Plan, Result, Run
 
 VERSION = 1

@@ -14,10 +14,12 @@ from ringipam.core.ring.ring import Ring
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import NoSpaceError, RequestError, RequestTimeoutError
+from sim.assembly import World
 from sim.checkers import Violation
-from sim.faults import KINDS, Fault
+from sim.faults.fault import Fault
 from sim.measure.load import Load, Pace
-from sim.world.cluster import Request, World
+from sim.runs.faults import KINDS
+from sim.world.requests import Request
 
 TIMEOUT_MS = 10_000
 TOKENS_A_HOST = 10

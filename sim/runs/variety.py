@@ -30,7 +30,7 @@ class Variety:
     sparse: bool = False
     """Whether hosts other than founders are linked with only a few others."""
     small_limits: bool = False
-    """Whether the core has the limits of sim/world/limits.py."""
+    """Whether the core has the limits of sim/runs/limits.py."""
     second: str = ""
     """A second range that the ring is founded with, or ""."""
     together: int = 0

@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import TextIO
 
 from sim.checkout import COMMAND
-from sim.faults import KINDS, Fault
+from sim.faults.fault import Fault
+from sim.runs.faults import KINDS
 from sim.shrink.shrink import Shrunk
 from sim.shrink.trials import Failure
 from sim.view.words import Words

@@ -14,7 +14,8 @@ from dataclasses import dataclass, replace
 from itertools import combinations, permutations
 from typing import TypeVar
 
-from sim.faults import KINDS, Fault
+from sim.faults.fault import Fault
+from sim.runs.faults import KINDS
 from sim.runs.run import Plan
 from sim.shrink.ddmin import ddmin
 from sim.shrink.trials import NEVER_MS, Failure, Trials, attempt, trials

@@ -13,10 +13,10 @@ from multiprocessing import get_context
 
 from ringipam.core.events import Effect, Event
 from sim.actors.workload import Ask
+from sim.assembly import World
 from sim.checkers.base import Checker
-from sim.faults import Fault
+from sim.faults.fault import Fault
 from sim.runs.run import Plan, Run
-from sim.world.cluster import World
 from sim.world.host import Host
 
 NEVER_MS = 1 << 60

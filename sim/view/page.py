@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, TextIO
 
-from sim.faults import Fault
+from sim.faults.fault import Fault
 from sim.runs.run import Result, Run
 from sim.view.record import Recorder
 from sim.view.scene import Scene

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from ringipam.core.durable import Change, DropLease, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event, LinkUp, Received
@@ -18,13 +18,11 @@ from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.links import Message
 from ringipam.model.address import ALL_ADDRESSES
 from ringipam.model.lease import Lease
+from sim.assembly import World
 from sim.checkers.base import Checker
 from sim.checkers.ownership.possession import NOTHING, Possession, durable_possession
-from sim.world.host import persisted
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.host import Host, persisted
+from sim.world.requests import Request
 
 KEPT_MAX = 50_000
 """The number of records of each kind that are kept."""

@@ -14,12 +14,13 @@ from ringipam.core.wire.links import Envelope, Message
 from ringipam.errors import RingIpamError
 from ringipam.model.address import Range
 from sim.checkers.base import answers
-from sim.faults import KINDS, Fault
+from sim.faults.fault import Fault
+from sim.runs.faults import KINDS
 from sim.view.history import History, doubled, mentioned
 from sim.view.record import Held, Recorder, Sent, Step, View
 from sim.view.scale import Scale
 from sim.view.words import Words, kind_of, name_of
-from sim.world.cluster import Request
+from sim.world.requests import Request
 
 DETAIL_BYTES_MAX = 1_400_000
 """The limit for the text of steps, and again for that of messages. Older ones are drawn without contents."""

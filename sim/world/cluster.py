@@ -1,97 +1,40 @@
-"""The simulated world: hosts, a network, users, and the checkers that watch every event."""
+"""The simulated world: hosts, a network, and the requests of users. Its watchers see every event."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Protocol
 
 from ringipam.api.request import Answer, Verb, as_json
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
 from ringipam.core.peer import Peer
-from ringipam.core.ring.intervals import Intervals
 from ringipam.core.rng import Rng
 from ringipam.core.settings import AWAKE_MS, Settings
-from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, parse_address, parse_cidr
+from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
 from ringipam.model.config import Init, parse_init
 from ringipam.model.lease import Lease
-from sim.actors.orders import Orders
-from sim.checkers import Checker, all_checkers
-from sim.checkers.base import frees, parts, releases
-from sim.checkers.excuses import Doubts
-from sim.world.host import Host
+from sim.world.doubts import Doubts
+from sim.world.host import Host, Trap
 from sim.world.loop import Loop
 from sim.world.lulls import Lulls
+from sim.world.mesh import diameter
 from sim.world.network import Network
+from sim.world.releases import ReleasedCore
+from sim.world.requests import Request, frees, parts, releases
 from sim.world.trace import Trace
-
-if TYPE_CHECKING:
-    from sim.features.world import Features
-    from sim.world.releases import ReleasedCore
+from sim.world.watcher import HOOKS, NoOrders, Watcher
 
 START_MS = 1_767_225_600_000
 """The wall clocks start at about 2026-01-01."""
 
-HOOKS = (
-    "stepped",
-    "acted",
-    "changed",
-    "committed",
-    "restarted",
-    "crashed",
-    "rebooted",
-    "wiped",
-    "asked",
-    "answered",
-    "healed",
-    "settled",
-    "finished",
-)
-"""The methods of a checker that the world calls."""
 
+class BareWorld:
+    """Equal arguments give equal runs. `hosts` is a number (h1, h2, …) or a list of names.
 
-@dataclass(slots=True, eq=False)
-class Request:
-    """A user's request and its outcome."""
-
-    number: int
-    host: str
-    verb: Verb
-    asked_ms: int
-    life: int
-    answer: Answer = None
-    answered_ms: int | None = None
-    typed_answer: Answer = None
-    """As the core gave it. `answer` has dictionaries in place of reports."""
-    waited: bool = False
-    """The host could not decide in the step in which it was asked."""
-    decided: bool = False
-    """The host has decided; its answer waits for the disk."""
-    lost: bool = False
-    """The host crashed before it answered, so either outcome is correct."""
-    cancelled: bool = False
-
-    @property
-    def open(self) -> bool:
-        return self.answered_ms is None and not self.lost and not self.cancelled
-
-
-class Trap(Protocol):
-    """Waits for the moment at which a fault hurts most.
-
-    The driver passes these points: `event` (before a step), `effect` and `done` (before and after an effect becomes
-    visible), `commit` and `committing` (before and after a commit is handed to the disk), `durable` (after the commit,
-    before the effects that waited for it). `subject` is the event, effect or record.
+    No host has started, and nobody watches or gives orders. `World` in sim/assembly.py adds that.
     """
-
-    def reached(self, point: str, host: Host, subject: object) -> bool:
-        """Whether the trap has struck and can be removed."""
-
-
-class World:
-    """Equal arguments give equal runs. `hosts` is a number (h1, h2, …) or a list of names."""
 
     def __init__(
         self,
@@ -111,8 +54,6 @@ class World:
         copies: int = 0,
         released: ReleasedCore | None = None,
         trace: Trace | None = None,
-        start: bool = True,
-        checked: bool = True,
     ) -> None:
         names = [f"h{n}" for n in range(1, hosts + 1)] if isinstance(hosts, int) else list(hosts)
         rng = Rng(seed)
@@ -137,7 +78,7 @@ class World:
         self.rested = False
         """There were no requests for so long that all housekeeping is done."""
         self.small_limits = False
-        """The core runs with the limits of sim/world/limits.py."""
+        """The core runs with the limits of sim/runs/limits.py."""
         self.strict = False
         """Everything stays within tier A, and no checker excuses anything (sim/runs/profiles.py)."""
         self.damage = ""
@@ -153,12 +94,11 @@ class World:
         self.traps: list[Trap] = []
         self.lost_peers: set[str] = set()
         """Peers that have ended. They own their ranges until they are removed."""
-        self.doubts = Doubts(self)
-        self.orders = Orders(self)
+        self.hosts: dict[str, Host] = {}
+        self.doubts = Doubts(self.loop, self.hosts, lambda: self.converged)
+        self.orders = NoOrders()
         self.clocks_stepped = 0
         """When a host's clock last jumped. Rests may then end early or late."""
-        self.features: Features | None = None
-        """The kernels, services and DHCP servers of all hosts, if they take part."""
         self.copies = copies
         self.released = released
         """In a mixed ring, the core of the other release. Half of the hosts begin with it."""
@@ -173,18 +113,11 @@ class World:
         self._open: dict[str, dict[int, Request]] = {}
         self._releases: list[Request] = []
         self._numbers = 0
-        self.hosts: dict[str, Host] = {}
-        self.checkers: list[Checker] = []
+        self.checkers: list[Watcher] = []
         for name in names:
             peers = dial(name) if dial is not None else [other for other in names if other != name]
             self.add_host(name, init(name) if callable(init) else init, peers)
         self._rehook()
-        if checked:
-            for checker in all_checkers(self):
-                self.watch(checker)
-        if start:
-            for host in self.hosts.values():
-                host.start()
 
     def add_host(self, name: str, init: str | None, peers: Sequence[str], *, address_range: str | None = None) -> Host:
         """Add a host without starting it. Its random numbers depend on the seed and its name alone."""
@@ -212,25 +145,7 @@ class World:
     @property
     def diameter(self) -> int:
         """The number of hops between the two members farthest apart; 0 if the mesh is split."""
-        names = {host.name: None for host in self.members()}
-        if not self._linked:
-            return 1
-        longest = 1
-        for name in names:
-            reached = {name}
-            edge = [name]
-            far = 0
-            while True:
-                neighbours = [other for at in edge for other in self._linked.get(at, names)]
-                edge = [other for other in neighbours if other in names and other not in reached]
-                if not edge:
-                    break
-                reached.update(edge)
-                far += 1
-            if len(reached) < len(names):
-                return 0
-            longest = max(longest, far)
-        return longest
+        return diameter([host.name for host in self.members()], self._linked)
 
     def copy_host(self, original: Host, name: str) -> Host:
         """Add a host that runs from a copy of another's disk, at its own address, without starting it."""
@@ -244,14 +159,10 @@ class World:
         host.disk.durable = original.disk.read()
         host.stranger = True
         self._open[name] = {}
-        self.doubts.copies.update({original.name: name, name: original.name})
-        self.doubts.copied_ms = self.loop.now
-        self.doubts.forgetful.add(original.settings.peer)
-        for owned in owned_by(original.disk.durable, original):
-            self.doubts.over(*owned)
+        self.doubts.copied(original, name)
         return host
 
-    def watch(self, checker: Checker, *, first: bool = False) -> None:
+    def watch(self, checker: Watcher, *, first: bool = False) -> None:
         """Call a checker from now on. Only the methods that it overrides cost time.
 
         A checker that is `first` also sees the step in which another one finds a violation.
@@ -261,7 +172,7 @@ class World:
 
     def _rehook(self) -> None:
         self._hooks = {
-            name: [getattr(c, name) for c in self.checkers if getattr(type(c), name) is not getattr(Checker, name)]
+            name: [getattr(c, name) for c in self.checkers if getattr(type(c), name) is not getattr(Watcher, name)]
             for name in HOOKS
         }
         self._on_step, self._on_act, self._on_change = (self._hooks[name] for name in ("stepped", "acted", "changed"))
@@ -437,22 +348,8 @@ class World:
 
     def went_back(self, host: Host, earlier: Stored, why: str) -> None:
         """Put the disk of a host that is down back to an earlier state."""
-        before = host.disk.durable
-        given = Intervals(owned_by(earlier, host))
-        given.discard_all(owned_by(before, host))
-        for number in earlier.leases.keys() - before.leases.keys():
-            given.add(*earlier.leases[number].span)  # it has these leases again, though they were released
-        for number in earlier.leases.keys() & before.leases.keys():
-            if earlier.leases[number].class_ != before.leases[number].class_:
-                given.add(*earlier.leases[number].span)  # it was claimed, and `reconcile` can release it again
-        forgotten = [before.leases[number].span for number in before.leases.keys() - earlier.leases.keys()]
-        for address, change in before.register.items():
-            if change.held and earlier.register.get(address) != change:
-                forgotten.append(Range(address, address + 1))
+        self.doubts.goes_back(host, earlier, why)
         host.disk.durable = earlier
-        known = int(earlier.meta.get("commit", "0 0").split()[0])
-        owned = [*owned_by(before, host), *owned_by(earlier, host)]
-        self.doubts.went_back(host, given, forgotten, owned, known, why)
         for hook in self._hooks["wiped"]:
             hook(host)
 
@@ -601,11 +498,3 @@ class World:
 
     def subnet(self, text: str) -> Cidr:
         return parse_cidr(text)
-
-
-def owned_by(stored: Stored, host: Host) -> list[Range]:
-    """The ranges of a host's peer according to a disk."""
-    tokens = sorted(stored.tokens.items())
-    ends = [*(start for start, _ in tokens[1:]), ALL_ADDRESSES.end]
-    peer = host.settings.peer
-    return [Range(start, end) for (start, claim), end in zip(tokens, ends, strict=False) if claim.owner == peer]

@@ -88,7 +88,7 @@ class Network:
         """Whether two hosts can never be linked, so that others relay for them."""
         self.on_send: OnSend | None = None
         self.mark: Callable[[str], None] | None = None
-        """Records a mark (sim/coverage.py)."""
+        """Records a mark (sim/runs/coverage.py)."""
 
     # ── cuts ─────────────────────────────────────────────────────────────────────────────────────
 

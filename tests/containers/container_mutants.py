@@ -16,7 +16,7 @@ from ringipam.runtimes.cni.plugin import Plugin
 from ringipam.runtimes.cni.reaper import Reaper
 from ringipam.runtimes.docker.reconciler import Reconciler
 from ringipam.runtimes.watch.watcher import Watcher, _Watch
-from sim.mutants.mutant import Edit, Mutant, Shown, edited
+from sim.mutation import Edit, Mutant, Shown, edited
 
 SEEDS = range(400)
 RULE = ("the rule",)

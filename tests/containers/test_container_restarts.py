@@ -11,7 +11,7 @@ from effort import times
 
 from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.reuse import Reuse
-from sim.mutants.mutant import Edit, edited
+from sim.mutation import Edit, edited
 
 SEEDS = range(times(10, 30))
 MARKS = (

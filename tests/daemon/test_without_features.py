@@ -63,7 +63,7 @@ trio.run(main)
 """,
         """
 from ringipam.api.leases import Allocate
-from sim.world.cluster import World
+from sim.assembly import World
 
 world = World(hosts=3, address_range="10.32.0.0/12", init="consensus=3", checked=False)
 request = world.ask("h1", Allocate("web", None, 10_000))

@@ -16,7 +16,7 @@ from ringipam.features.routes.observers import Observers
 from ringipam.features.routes.requests import FindRoutes, TellTunnel
 from ringipam.features.routes.tunnel_addresses import OwnAddresses
 from ringipam.model.lease import STATIC, TUNNEL, VIA
-from sim.world.cluster import World
+from sim.assembly import World
 
 NO_INTERFACE = 0
 

@@ -25,7 +25,7 @@ from ringipam.errors import RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import format_endpoint
 from ringipam.node.identity import OLDER_RING_MS
-from sim.world.cluster import World as SimulatedWorld
+from sim.assembly import World as SimulatedWorld
 
 QUARANTINE_S = 5
 STEP_MS = 4_137

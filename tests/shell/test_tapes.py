@@ -44,9 +44,10 @@ from ringipam.node.clock import Clock
 from ringipam.node.driver import Driver
 from ringipam.node.past import PastLeases
 from ringipam.node.store.store import Store
+from sim.assembly import World
 from sim.runs.run import Plan
 from sim.runs.run import run as run_in_the_simulator
-from sim.world.cluster import Request, World
+from sim.world.requests import Request
 
 SIMULATED = (1, 4, 9, 12)
 """Seeds in which no user asks again in the moment of an answer. Only simulated users are so quick."""

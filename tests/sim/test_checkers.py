@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 from support.verbs import submit
 
+import sim.assembly
 import sim.runs.run
-import sim.world.cluster
 from ringipam.api.cluster import Prime
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.durable import Change, Conflict, DropConflict, PutConflict, PutMeta
@@ -21,7 +21,8 @@ from ringipam.core.ownership.possession import Possession
 from ringipam.core.rounds.pledges import Pledges
 from ringipam.core.wire.space import Dispute, Disputed
 from ringipam.model.address import Range
-from sim.checkers import Checker, all_checkers
+from sim.assembly import World
+from sim.checkers import Checker
 from sim.checkers.base import Violation
 from sim.checkers.core.bounds import NothingGrowsWithoutBound
 from sim.checkers.core.durability import AcknowledgedIsDurable
@@ -68,11 +69,11 @@ from sim.checkers.rounds.takeovers import (
     PromisesAreKept,
     TakeoversWerePromised,
 )
+from sim.checkers.standard import all_checkers
+from sim.commands.mutants import shown
 from sim.mutants import MUTANTS
-from sim.mutants.command import shown
-from sim.runs.plan import Plan
+from sim.plan import Plan
 from sim.runs.run import run
-from sim.world.cluster import World
 
 SEEDS = 10
 
@@ -167,7 +168,7 @@ def test_a_bug_in_how_hosts_go_is_caught_by_the_checker_meant_for_it(
 ) -> None:
     for (owner, name), replacement in planted.items():
         monkeypatch.setattr(owner, name, replacement)
-    monkeypatch.setattr(sim.world.cluster, "all_checkers", lambda world: [checker(world)])
+    monkeypatch.setattr(sim.assembly, "all_checkers", lambda world: [checker(world)])
     monkeypatch.setattr(sim.runs.run, "WHAT_IF", 0)
 
     for seed in range(2 * SEEDS):
@@ -183,7 +184,7 @@ def test_a_bug_in_how_hosts_go_is_caught_by_the_checker_meant_for_it(
 def test_a_planted_bug_is_caught_by_the_checker_meant_for_it(
     monkeypatch: pytest.MonkeyPatch, mutant: str, checker: type[Checker]
 ) -> None:
-    monkeypatch.setattr(sim.world.cluster, "all_checkers", lambda world: [checker(world)])
+    monkeypatch.setattr(sim.assembly, "all_checkers", lambda world: [checker(world)])
     monkeypatch.setattr(sim.runs.run, "WHAT_IF", 0)
     plan = shown(MUTANTS[mutant])
 

@@ -29,11 +29,11 @@ from ringipam.core.wire.election import Promise
 from ringipam.core.wire.space import SpaceRequest
 from ringipam.model.address import Range, enclosing
 from sim.__main__ import main
+from sim.commands.mutants import explored
 from sim.explore.search import explore
 from sim.explore.worlds import Part, World
 from sim.mutants import MUTANTS, Mutant
-from sim.mutants.command import explored
-from sim.mutants.mutant import Edit, edited
+from sim.mutation import Edit, edited
 
 pytestmark = pytest.mark.slow
 

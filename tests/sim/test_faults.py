@@ -5,10 +5,13 @@ from __future__ import annotations
 import pytest
 
 from ringipam.core.rng import Rng
-from sim.coverage import SITUATIONS
-from sim.faults import KINDS, Fault, draw, plans, reboots, schedule
+from sim.assembly import World
+from sim.faults import reboots
+from sim.faults.fault import Fault
+from sim.runs import plans
+from sim.runs.coverage import SITUATIONS
+from sim.runs.faults import KINDS, draw, schedule
 from sim.runs.run import Plan, run
-from sim.world.cluster import World
 
 SEEDS = 12
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from sim.faults import Fault
+from sim.commands.mutants import hunt, plan_of, shown
+from sim.faults.fault import Fault
 from sim.mutants import MUTANTS
-from sim.mutants.command import hunt, plan_of, shown
-from sim.runs.plan import Plan
+from sim.plan import Plan
 from sim.runs.run import Run, run
 
 

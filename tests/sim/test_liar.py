@@ -10,11 +10,11 @@ from ringipam.api.leases import Allocate, Leased
 from ringipam.api.views import ShowConflicts
 from ringipam.core.ring.intervals import Intervals
 from sim.actors.liar import LIES, Liar
+from sim.assembly import World
 from sim.checkers import Checker
 from sim.checkers.core.synced import DiskHoldsWhatMemoryDoes
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.ownership.possession import NoAddressPossessedTwice
-from sim.world.cluster import World
 
 LYING_MS = 6_000
 

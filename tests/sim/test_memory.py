@@ -7,7 +7,7 @@ import weakref
 
 from ringipam.api.leases import Release
 from ringipam.errors import NotFoundError
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_a_world_in_which_a_request_was_refused_is_freed() -> None:

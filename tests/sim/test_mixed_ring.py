@@ -22,11 +22,11 @@ from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
 from ringipam.node.store import schema
 from sim.__main__ import main
+from sim.assembly import World
 from sim.checkers import Violation
 from sim.runs.run import Plan as RunPlan
 from sim.runs.run import Run, run
 from sim.runs.saved import load
-from sim.world.cluster import World
 from sim.world.releases import ARCHIVE, DOWNGRADES, ReleasedPeer, released
 from tests.releases.release import LATEST
 from tests.sim.conftest import Planting

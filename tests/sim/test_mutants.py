@@ -19,12 +19,12 @@ import pytest
 from ringipam.core.ownership.donor import Donor
 from ringipam.errors import RequestError
 from sim.__main__ import main
-from sim.checkers import all_checkers
+from sim.assembly import World
+from sim.checkers.standard import all_checkers
+from sim.commands.mutants import SEEDS, hunt, plan_of, shown
 from sim.mutants import MUTANTS, TESTED, Edit, Mutant, Shown, applied, known, rooms
-from sim.mutants.command import SEEDS, hunt, plan_of, shown
-from sim.mutants.mutant import edited
+from sim.mutation import edited
 from sim.runs.run import Plan, Run, run
-from sim.world.cluster import World
 
 CALM = Plan(4, hosts=3, seconds=6, faults="none")
 

@@ -34,8 +34,8 @@ from ringipam.model.lease import BLOCK
 from sim.actors.gateways import GATEWAY
 from sim.checkers.base import Checker
 from sim.checkers.holders.use import OFFER
-from sim.mutants.mutant import Edit, edited
-from sim.runs.plan import Plan
+from sim.mutation import Edit, edited
+from sim.plan import Plan
 from sim.runs.run import Run
 
 pytestmark = pytest.mark.feature("virtual", "spares", "machines", "by_routes")

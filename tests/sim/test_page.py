@@ -17,13 +17,14 @@ from ringipam.api.leases import Allocate, Leased
 from ringipam.core.ownership import donor
 from ringipam.core.wire.space import Grant
 from sim.__main__ import main
+from sim.assembly import World
 from sim.checkers import Violation
-from sim.faults import Fault, schedule
+from sim.faults.fault import Fault
+from sim.runs.faults import schedule
 from sim.runs.run import Plan, Result, Run, run
 from sim.view.page import write_page, write_run
 from sim.view.record import Recorder
 from sim.view.scene import DETAIL_BYTES_MAX
-from sim.world.cluster import World
 
 VOID = {"meta", "input", "br", "line", "rect", "path", "circle"}
 HOSTILE = "</script><b>&amp;<!--{{data}}"

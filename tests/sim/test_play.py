@@ -19,6 +19,7 @@ import pytest
 from ringipam.core.wire.leases import PastLease
 from ringipam.model.lease import Lease
 from sim.__main__ import main
+from sim.assembly import World
 from sim.mutants import applied
 from sim.play.answer import in_words
 from sim.play.chart import page
@@ -28,7 +29,7 @@ from sim.play.player import play
 from sim.play.reading import load
 from sim.play.site import Site
 from sim.play.times import parse_ms
-from sim.world.cluster import Request, World
+from sim.world.requests import Request
 
 SMALL = """\
 iprange = "10.32.0.0/26"

@@ -13,15 +13,17 @@ from ringipam.core.identity.history import History
 from ringipam.errors import RequestError
 from ringipam.model.address import Range
 from sim.__main__ import main
-from sim.checkers import Violation, all_checkers
+from sim.assembly import World
+from sim.checkers import Violation
 from sim.checkers.holders.use import Use
-from sim.faults import KINDS, Fault
-from sim.features.world import second_ring
+from sim.checkers.standard import all_checkers
+from sim.faults.fault import Fault
+from sim.runs.faults import KINDS
+from sim.runs.features import second_ring
 from sim.runs.profiles import EVENTS, NOT_WITH_FEATURES, event_for
 from sim.runs.run import Plan, Run, run
 from sim.runs.saved import load, save
 from sim.shrink.shrink import shrink
-from sim.world.cluster import World
 from sim.world.releases import ARCHIVE
 
 STRICT = Plan(7, copies=2, features=True, strict=True)

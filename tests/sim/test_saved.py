@@ -18,7 +18,8 @@ from ringipam.errors import RequestError
 from ringipam.model.address import IPV4, Cidr, Range
 from sim.__main__ import main
 from sim.actors.workload import Ask
-from sim.faults import KINDS, Fault
+from sim.faults.fault import Fault
+from sim.runs.faults import KINDS
 from sim.runs.run import Plan, Run, run
 from sim.runs.saved import load, save
 

@@ -16,8 +16,9 @@ from ringipam.api.leases import Allocate
 from ringipam.core.leases.finding.addresses import AddressFinder
 from sim.__main__ import main
 from sim.actors.workload import Ask
-from sim.faults import KINDS, Fault
+from sim.faults.fault import Fault
 from sim.mutants import applied
+from sim.runs.faults import KINDS
 from sim.runs.run import Plan, Result, Run, run
 from sim.runs.saved import load, save
 from sim.shrink.shrink import Shrunk, shrink

@@ -12,11 +12,12 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.core.unleased.addresses import UnleasedAddresses
 from ringipam.errors import RequestTimeoutError
 from sim.actors.strangers import NETWORK, SEARCH_MS
+from sim.assembly import World
 from sim.checkers import Violation
 from sim.checkers.base import Checker
 from sim.checkers.leases.truth import SETTLED_MS, NoSpaceIsTrue
 from sim.mutants import applied
-from sim.world.cluster import Request, World
+from sim.world.requests import Request
 
 
 class Searcher(Checker):

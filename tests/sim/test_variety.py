@@ -10,12 +10,12 @@ from support.verbs import submit, until
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.leases import listing
 from ringipam.core.rng import Rng
-from sim.coverage import SEVERAL_RANGES, VARIOUS
-from sim.runs.plan import Plan
+from sim.assembly import World
+from sim.plan import Plan
+from sim.runs.coverage import SEVERAL_RANGES, VARIOUS
+from sim.runs.limits import SMALL, small_limits
 from sim.runs.run import run
 from sim.runs.variety import Variety, sparse, variety
-from sim.world.cluster import World
-from sim.world.limits import SMALL, small_limits
 
 CAMPAIGN = (36, 45, 47, 54, 61, 122, 174, 192)
 SEVERAL = (17, 18, 29, 52, 39, 64)

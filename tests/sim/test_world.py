@@ -13,7 +13,7 @@ from ringipam.core.rng import Rng
 from ringipam.core.wire.members import Introduced
 from ringipam.core.wire.space import Grant
 from ringipam.errors import NoSpaceError, NotReadyError, RequestTimeoutError
-from sim.world.cluster import World
+from sim.assembly import World
 from sim.world.disk import Disk
 from sim.world.loop import Loop
 

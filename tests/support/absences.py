@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringipam.api.cluster import RemovePeers
-from sim.world.cluster import World
+from sim.assembly import World
 from support.verbs import answer
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from ringipam.model.address import Cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 from support.worlds import SOON_MS
 
 

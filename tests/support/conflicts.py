@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased
-from sim.world.cluster import World
+from sim.assembly import World
 from support.holders import in_doubt
 from support.verbs import answer, cut_off
 from support.worlds import allocate, world_of

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from ringipam.core.durable import Stored
 from ringipam.model.config import parse_init
-from sim.world.cluster import World
+from sim.assembly import World
 from support.worlds import SOON_MS
 
 

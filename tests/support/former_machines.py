@@ -6,8 +6,8 @@ from ringipam.api.cluster import AddRange, Apply
 from ringipam.features.machines.requests import AddressMachine, PutMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 from sim.features.machines.daemon import Servers
-from sim.world.cluster import World
 from support.holders import leased
 from support.two_rings import MAC, two_rings
 from support.verbs import answer

@@ -6,7 +6,7 @@ from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.model.lease import ROLE, STATIC, VIA, Lease, gateway_id
-from sim.world.cluster import World
+from sim.assembly import World
 from support.holders import leased
 from support.verbs import answer, submit
 

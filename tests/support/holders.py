@@ -12,7 +12,7 @@ from ringipam.model.address import parse_address
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Group, Plan
 from sim.actors.operators import RENAMED
-from sim.world.cluster import World
+from sim.assembly import World
 from support.verbs import answer
 from support.worlds import FULL
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringipam.api.leases import Allocate, ClaimAddress, Release
-from sim.world.cluster import World
+from sim.assembly import World
 from support.holders import leased
 from support.solo import ip
 from support.two_rings import FAR, GIVEN_UP, STAYS, give_up, two_rings

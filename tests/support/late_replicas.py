@@ -8,7 +8,7 @@ from ringipam.api.cluster import RemovePeers
 from ringipam.core.durable import Stored
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 from support.holders import allocate_all
 
 DISKS = pytest.mark.parametrize("disk", ["empty", "old"])

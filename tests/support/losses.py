@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from ringipam.model.config import parse_init
-from sim.world.cluster import World
+from sim.assembly import World
 from support.late_replicas import lose
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringipam.api.leases import Allocate, Leased
-from sim.world.cluster import World
+from sim.assembly import World
 from support.verbs import answer
 from support.worlds import SOON_MS, world_of
 

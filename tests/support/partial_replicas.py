@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
-from sim.world.cluster import World
+from sim.assembly import World
 from support.verbs import answer, submit
 from support.worlds import allocate, copies_of
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.model.lease import VIA
-from sim.world.cluster import World
+from sim.assembly import World
 from support.blocks import lost
 from support.holders import leased
 from support.verbs import answer

@@ -5,8 +5,8 @@ from __future__ import annotations
 from ringipam.api.leases import Leased
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import Lease
+from sim.assembly import World
 from sim.features.machines.daemon import POOL, begin
-from sim.world.cluster import World
 from support.verbs import answer
 
 OFFERED_MS = 630_000

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ringipam.api.cluster import Prime
 from ringipam.api.views import ShowConflicts
 from ringipam.core.wire.claims import Claim, Segment
-from sim.world.cluster import World
+from sim.assembly import World
 from support.solo import Solo, ip
 from support.verbs import submit
 

@@ -8,7 +8,7 @@ from ringipam.api.cluster import AddRange, Connect, Rejoin
 from ringipam.api.leases import Allocate, Leased
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 from support.holders import leased
 from support.verbs import answer
 

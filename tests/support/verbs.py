@@ -14,7 +14,8 @@ from ringipam.errors import RingIpamError
 from ringipam.model.config import Init, Mode
 
 if TYPE_CHECKING:  # the fuzzer uses `Solo` without the simulator
-    from sim.world.cluster import Request, World
+    from sim.assembly import World
+    from sim.world.requests import Request
 
 E = TypeVar("E", bound=RingIpamError)
 Errors = type[RingIpamError] | tuple[type[RingIpamError], ...]

@@ -11,7 +11,7 @@ from ringipam.api.leases import Allocate, Leased
 from ringipam.core.recovery.replication import COPY_INTERVAL_MS
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 from sim.world.releases import ARCHIVE, released
 from support.verbs import answer, until
 

@@ -16,7 +16,7 @@ from ringipam.errors import InUseError, RingIpamError
 from ringipam.model.address import parse_address
 from ringipam.model.plan import Plan, Pool
 from ringipam.runtimes.watch.watcher import open_watcher
-from sim.world.cluster import World
+from sim.assembly import World
 
 CONTAINER, ADDRESS = "c0ffee" + "0" * 58, parse_address("10.0.0.35")
 

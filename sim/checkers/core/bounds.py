@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.events import Effect, Event, Send
 from ringipam.core.ownership.donor import HELD_MAX
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 EVERY = 200
 """The number of steps of a host between two looks at its queues."""
@@ -24,7 +20,7 @@ HOT_AT_REST_MAX = 10
 
 
 class NothingGrowsWithoutBound(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._steps: dict[str, int] = {}
         self._said: dict[str, tuple[int, int]] = {}  # host → window, messages in it

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.durable import Change, PutLease, PutRegistration
-from sim.checkers.base import Checker, containers, frees, releases
-
-if TYPE_CHECKING:
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from ringipam.model.lease import Lease
+from sim.checkers.base import Checker, containers
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request, frees, releases
 
 
 class AcknowledgedIsDurable(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._acknowledged: dict[str, dict[str, Lease]] = {}  # host → its leases by number
         self._durable: set[str] = set()

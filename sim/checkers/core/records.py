@@ -7,16 +7,13 @@ changes that may be passed. This checker lists those that must not be, so a mist
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from ringipam.core import durable
 from ringipam.core.events import Effect, Event, Persist, Reply, Send
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.members import Standing
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.host import Host
+from sim.world.host import Host
 
 PASSING = frozenset(("Beat", "Support", "NewerVoters", "GiveUp", "HandOver", "GroupsToKeep", "GroupsOfPlan"))
 """By name, as the feature may be missing."""

@@ -6,21 +6,17 @@ After each step with a record, a second peer is built from the future disk and c
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Effect, Event
 from ringipam.core.rng import Rng
 from sim.checkers.base import Checker
+from sim.world.cluster import BareWorld
 from sim.world.disk import copied
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.host import Host
 
 
 class RisesFromEveryRecord(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._ahead: dict[str, Stored] = {}
 

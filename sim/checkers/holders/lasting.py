@@ -5,8 +5,6 @@ Judged by requests and answers alone, apart from the number of copies.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Release
 from ringipam.api.request import Verb
@@ -14,20 +12,18 @@ from ringipam.core.wire.members import Standing
 from ringipam.errors import RingIpamError
 from ringipam.features.machines.requests import RemoveMachine
 from ringipam.model.address import address_text
-from ringipam.model.lease import LASTING, machine_of
+from ringipam.model.lease import LASTING, Lease, machine_of
 from sim.checkers.base import Checker, answers
 from sim.checkers.offered import of_groups
-
-if TYPE_CHECKING:
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request
 
 SETTLED_MS = 10_000
 
 
 class LastingLeasesLast(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._held: dict[int, Lease] = {}  # address → who was told that they have it, and has not asked for its release
         self._releases: list[Request] = []

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import BeginAnew, Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker, answers, restores
-
-if TYPE_CHECKING:
-    from sim.checkers.holders.use import EachAddressHasOneUser
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.checkers.holders.use import EachAddressHasOneUser
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request
 
 
 class OldDataIsVerified(Checker):
     """With `--on-restart verify`, an old disk is no excuse while any member remembers more of its host (S12)."""
 
-    def __init__(self, world: World, uses: EachAddressHasOneUser) -> None:
+    def __init__(self, world: BareWorld, uses: EachAddressHasOneUser) -> None:
         super().__init__(world)
         self._uses = uses
         self._knowing: dict[str, set[str]] = {}
@@ -53,7 +50,7 @@ class OldDataIsVerified(Checker):
 class FormerUsersStay(Checker):
     """Once a host of a second ring has joined and was heard, nobody gets the addresses of that ring's users (S36)."""
 
-    def __init__(self, world: World, uses: EachAddressHasOneUser, hosts: tuple[str, ...]) -> None:
+    def __init__(self, world: BareWorld, uses: EachAddressHasOneUser, hosts: tuple[str, ...]) -> None:
         super().__init__(world)
         self._uses = uses
         self._hosts = [world.hosts[name] for name in hosts]
@@ -119,7 +116,7 @@ class RecoveryKeepsWhatWasTold(Checker):
     Operators stop the containers that a host has forgotten, so no other checker would miss these.
     """
 
-    def __init__(self, world: World, uses: EachAddressHasOneUser) -> None:
+    def __init__(self, world: BareWorld, uses: EachAddressHasOneUser) -> None:
         super().__init__(world)
         self._uses = uses
         self._told: dict[str, set[str]] = {}

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event
@@ -12,16 +10,14 @@ from ringipam.model.address import address_text
 from ringipam.model.lease import Lease, network
 from sim.checkers.base import Checker, restored
 from sim.checkers.offered import offered, sources
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class ReleasedAddressesRest(Checker):
     """Tracks the quarantine of every host, and the last release of each address."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._rows: dict[str, dict[int, Resting]] = {}  # host → start → what rests there
         self._released: dict[int, int] = {}  # address → release, in the world's time

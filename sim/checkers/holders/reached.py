@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringipam.core.events import Asked, Reply
 from ringipam.core.peer import Peer
@@ -11,9 +11,7 @@ from ringipam.features.routes.requests import FindRoutes
 from ringipam.model.lease import BLOCK, CONTAINER
 from ringipam.model.plan import read_documents
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.host import Host
+from sim.world.host import Host
 
 
 class RoutesLeadToTheContainers(Checker):

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.cluster import Rejoin
 from ringipam.api.leases import Reconcile
 from ringipam.api.request import Verb
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Asked, Effect, Event, Reply
 from ringipam.model.lease import Lease, spare_pool
-from sim.checkers.base import Checker, frees, restores
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.checkers.base import Checker, restores
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import frees
 
 
 class ReleasesFreeTheirOwn(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._leases: dict[str, dict[str, Lease]] = {}
         self._since: dict[str, tuple[int, int]] = {}  # lease → its creation by the host's clock and by the world's

@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import combinations
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -36,16 +36,13 @@ from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Dispute
 from ringipam.features.machines.requests import RemoveMachine
 from ringipam.model.address import Cidr, Range, address_text
-from ringipam.model.lease import BLOCK, SPARE, STATIC, lasting_class, machine_of
-from sim.actors.workload import BRIDGE, PRINTER
-from sim.checkers.base import Checker, answers, frees, releases
+from ringipam.model.lease import BLOCK, SPARE, STATIC, Lease, lasting_class, machine_of
+from sim.checkers.base import Checker, answers
 from sim.checkers.holders.lasting import ends
-from sim.world.cluster import owned_by
-
-if TYPE_CHECKING:
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host, owned_by
+from sim.world.names import BRIDGE, PRINTER
+from sim.world.requests import Request, frees, releases
 
 HEARD_MS = 20_000
 """The others have heard of a host's addresses when it could be reached for so long. Before, they may issue them."""
@@ -95,7 +92,7 @@ Source = Callable[[int], Iterator[Use]]
 
 
 class EachAddressHasOneUser(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self.sources: list[Source] = []
         self.stoppers: list[Callable[[str, set[tuple[str, int]]], None]] = []

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, PutMeta
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class StartsAreCounted(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._last: dict[str, int] = {}  # peer → its last start that was durable
 

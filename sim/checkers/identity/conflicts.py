@@ -1,20 +1,16 @@
 """No conflict is ever recorded between correct peers, as only the owner of a range writes its next version.
 
-A mistake (sim/checkers/excuses.py) excuses conflicts over the addresses that it put in doubt.
+A mistake (sim/world/doubts.py) excuses conflicts over the addresses that it put in doubt.
 """
 
 from __future__ import annotations
-
-from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, DropConflict, PutConflict
 from ringipam.core.events import Effect, Event
 from ringipam.core.ring.intervals import Intervals
 from ringipam.model.address import address_text
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.host import Host
+from sim.world.host import Host
 
 
 class NobodyIsContested(Checker):

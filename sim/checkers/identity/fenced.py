@@ -5,8 +5,6 @@ The same holds for a host that waits after its start until all members have said
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Asked, DeadlinePassed, Effect, Event, Received, Send
 from ringipam.core.peer import Peer
@@ -14,16 +12,14 @@ from ringipam.core.wire.links import Envelope, Recall
 from ringipam.core.wire.rounds import LeaveConfirmed, PromiseRemoval
 from ringipam.core.wire.space import Grant
 from sim.checkers.base import Checker, restored
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 WAITS = "not all members have said what they know of its history"
 
 
 class FencedIssuesNothing(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._held: dict[str, str] = {}  # host → why nothing is issued there
         self._heard: dict[str, set[str]] = {}  # host → who has said since its start what it knows of its history

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.peer import Peer
 from ringipam.model.address import address_text
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 POLL_MS = 500
 TOLD_MS = 7_000
@@ -20,7 +16,7 @@ TOLD_MS = 7_000
 class DoubtfulIsListed(Checker):
     """Checks after healing. Leases of two hosts with one identity are exempt, as nobody can tell the two apart."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._since: dict[tuple[str, str, int], int] = {}  # (holder, owner, address) → when they were linked
 

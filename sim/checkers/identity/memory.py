@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.checkers.excuses import Lapse
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.doubts import Lapse
+from sim.world.host import Host
 
 POLL_MS = 500
 NOTICED_MS = 10_000
@@ -19,7 +15,7 @@ TWINS_MET_MS = 10_000
 
 
 class LostMemoryIsNoticed(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._knowing: dict[int, dict[str, None]] = {}  # lapse → the hosts whose disks knew a later position
         self._met: dict[tuple[int, str], int] = {}  # lapse and host → linked since

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.host import LookAround
 from ringipam.core.peer import Peer
 from ringipam.core.timers import SLOW_MS
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine, ServeDhcp
 from ringipam.features.networks.requests import CreateNetwork
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request
 
 SLACK_MS = 5_000
 """Slow disks delay an answer by less than this. Pauses and hanging syncs are waited out."""
@@ -32,7 +29,7 @@ network for hosts that are silent or still learn the ring."""
 
 
 class EveryRequestAnswered(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._calm_ms: dict[str, int] = {}
         """When each host was last seen calm while it owed the answer to `LookAround`."""

@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.api.request import Verb
 from ringipam.core.durable import PutLease
 from ringipam.core.events import Asked, Cancelled, Effect, Event, Persist, Reply
 from ringipam.model.lease import TICKET
-from sim.checkers.base import Checker, parts
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.checkers.base import Checker
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import parts
 
 
 class EveryLeaseWasAskedFor(Checker):
     """Tracks the pending requests of each host in the order in which the host sees them."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._waiting: dict[str, dict[int, list[str]]] = {}  # host → request → ids
         self._made: set[str] = set()

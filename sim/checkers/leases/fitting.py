@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
-from ringipam.model.lease import BLOCK, LASTING, network
+from ringipam.model.lease import BLOCK, LASTING, Lease, network
 from sim.checkers.base import Checker, answers
 from sim.checkers.offered import sources
-
-if TYPE_CHECKING:
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import Request
+from sim.world.requests import Request
 
 
 class AnswersFitTheQuestion(Checker):

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
 from ringipam.model.address import family_of
 from ringipam.model.lease import Lease
-from sim.checkers.base import Checker, containers, frees, releases
+from sim.checkers.base import Checker, containers
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request, frees, releases
 
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
 NETWORK = "network"
 """The label for the interface of a container."""
 
@@ -22,7 +20,7 @@ Key = tuple[str, int, int, str]
 
 
 class SameAnswerAgain(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._told: dict[tuple[str, str, str, str], Lease] = {}  # host, id, subnets and network → lease
 
@@ -58,7 +56,7 @@ class SameAnswerAgain(Checker):
 class OneAllocationEach(Checker):
     """An id has at most one allocated lease in each subnet of a host, however often requests are repeated."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._held: dict[str, dict[Key, str]] = {}  # host → id and subnet → lease
         self._keys: dict[str, Key] = {}  # lease → id and subnet

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.durable import Change, PutRound
 from ringipam.core.events import Effect, Event
 from ringipam.model.address import address_text
-from sim.checkers.base import Checker, containers, frees, releases
+from ringipam.model.lease import Lease
+from sim.checkers.base import Checker, containers
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 from sim.world.network import TAIL_MS
-
-if TYPE_CHECKING:
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
-
+from sim.world.requests import Request, frees, releases
 
 COPIED_MS = 3_000 + TAIL_MS
 """A replica has every lease that is older than this, unless it is older itself. The age counts from the arrival of the
@@ -31,7 +29,7 @@ class _Told(NamedTuple):
 class NobodyWasToldTwice(Checker):
     """A user holds an address from the answer until they ask for its release, whatever the outcome of that."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._told: dict[int, _Told] = {}
         self._leases: dict[str, Lease] = {}

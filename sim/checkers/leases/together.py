@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import AllLeased, AllocateAll
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event, Reply
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class NothingIsHalfDone(Checker):
     """Checks each record with a lease for a request of several addresses, and the disk after a crash."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._known: dict[str, set[str]] = {}  # host → its current leases and some former ones
         self._new: dict[str, list[frozenset[str]]] = {}  # host → leases made together that may not be durable yet

@@ -10,7 +10,7 @@ The manual says that a time-out of a second or two can be too short then. A long
 from __future__ import annotations
 
 from itertools import chain
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.api.leases import Allocate, AllocateAll
@@ -18,12 +18,11 @@ from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event
 from ringipam.core.wire.members import Standing
 from ringipam.errors import NoSpaceError, RequestTimeoutError
-from sim.checkers.base import Checker, parts
+from sim.checkers.base import Checker
 from sim.checkers.offered import offered, sources
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request, parts
 
 SETTLED_MS = 15_000
 """The time after the last fault until all links are back and all members count as alive."""
@@ -44,7 +43,7 @@ class _Wanted(NamedTuple):
 
 
 class NoSpaceIsTrue(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._open: dict[int, list[_Wanted]] = {}  # request → each address that it is for
         self._searching: dict[str, int] = {}  # host → since when it searches for devices

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
 from ringipam.model.lease import BLOCK, Lease
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class NoAddressLeasedTwice(Checker):
     """Tracks the leases of every host: those in memory while it is up, those on disk while it is down."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._at: dict[int, dict[str, str]] = {}  # address → host → lease
         self._of: dict[str, dict[str, Lease]] = {}  # host → number → lease

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, PutMeta
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class OneRingIsFormed(Checker):
     """Looks at disks only, as a ring that was never durable was not formed."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._first = ("", "")  # the cluster and the first host that had it
 

@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core import keys
 from ringipam.core.durable import BeginAnew, Change, PutDocument
 from ringipam.core.members.kinds import FORGOTTEN
 from ringipam.core.members.shared import VERSIONS_MAX
 from ringipam.core.wire.gossip import Documents, DocumentVersion
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class OnlyDeletedIsForgotten(Checker):
     """It follows the disks, and keeps every version that an operator has made."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._made: dict[str, dict[DocumentVersion, None]] = {}
         """Name → all its versions, without the deletions that hosts derive from forgotten versions."""

@@ -7,13 +7,10 @@ measurement). Before that, hosts need time to notice dead connections and to dia
 from __future__ import annotations
 
 from math import ceil, log
-from typing import TYPE_CHECKING
 
 from sim.checkers.base import Checker
+from sim.world.cluster import BareWorld
 from sim.world.network import CUT_NOTICED_MS, HALF_OPEN_MS
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
 
 POLL_MS = 100
 RECONNECT_MS = CUT_NOTICED_MS[1] + 2 * 2_000 + 1_500
@@ -25,7 +22,7 @@ VIOLATION = 3
 class ConvergesInTime(Checker):
     """Measures the time from the end of the last fault until all rings are equal."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self.took_ms: int | None = None
         self._since = 0

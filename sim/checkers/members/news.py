@@ -7,17 +7,14 @@ Anti-entropy would take longer.
 from __future__ import annotations
 
 from math import ceil, log
-from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.core.wire.claims import Claim
 from ringipam.model.address import address_text
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 SETTLED_MS = 10_000
 """The time after the last fault until all links are back, unless dead ones are noticed late."""
@@ -28,7 +25,7 @@ VIOLATION = 3
 
 
 class NewsTravelsFast(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._since = world.loop.now
         """When the last host started or stopped, or faults ended, as links must be up first."""

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, PutAnswered
 from ringipam.core.events import Effect, Event, Received, Send
 from ringipam.core.wire.links import Envelope, Hello
 from ringipam.core.wire.space import Denied, Grant
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class SpaceIsGrantedOnce(Checker):
@@ -21,7 +17,7 @@ class SpaceIsGrantedOnce(Checker):
     A process does not grant a request that it has denied before, as the asker has moved on.
     """
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._answered: dict[str, dict[str, int]] = {}  # donor → asker → number
         self._denied: list[

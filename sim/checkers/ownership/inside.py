@@ -6,21 +6,16 @@ until it possesses their addresses again.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import BeginAnew, Change, DropConflict, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event
-from ringipam.model.lease import BLOCK
+from ringipam.model.lease import BLOCK, Lease
 from sim.checkers.base import Checker, restored
-
-if TYPE_CHECKING:
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class LeasesInsidePossession(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._carried: dict[str, set[str]] = {}
         self._begins_anew: set[str] = set()

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from ringipam.model.address import Range, address_text
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.host import Host
+from sim.world.host import Host
 
 
 class NothingLeaks(Checker):

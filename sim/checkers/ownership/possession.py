@@ -9,7 +9,6 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from ringipam.core.durable import BeginAnew, Change, DropConflict, PutConflict, PutMeta, PutTokens, Stored, Suspensions
 from ringipam.core.events import Effect, Event
@@ -17,11 +16,8 @@ from ringipam.core.ring.intervals import Intervals
 from ringipam.core.wire.claims import Claim
 from ringipam.model.address import ALL_ADDRESSES, Range, address_text
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
-
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 Possession = tuple[str, list[Range]]
 """A cluster id and the sorted ranges that are possessed in it."""
@@ -79,7 +75,7 @@ class _Disk:
 class NoAddressPossessedTwice(Checker):
     """Compares only newly possessed ranges with those of the other hosts, in all states after a possible crash."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._memory: dict[str, Possession] = {}
         self._disk: dict[str, Possession] = {}

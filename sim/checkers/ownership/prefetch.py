@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event, Received, Send
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Grant, SpaceRequest
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.host import Host
+from sim.world.host import Host
 
 
 class PrefetchLeavesSome(Checker):

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, PutMember, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.core.wire.claims import Claim
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class NewcomersAreVouchedFor(Checker):
     """Before a peer's first grant, a third host has it on disk, if the donor knows a third host."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._held: dict[str, dict[str, None]] = {}  # peer → the peers that have held it durably
 

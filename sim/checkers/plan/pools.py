@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event
-from ringipam.model.lease import LASTING
+from ringipam.model.lease import LASTING, Lease
 from ringipam.model.plan import read_documents
 from sim.checkers.base import Checker, restores
-
-if TYPE_CHECKING:
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class PoolsAreRespected(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._known: set[str] = set()
 

@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, PutDocument
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 
 class RenamedPoolStaysClosed(Checker):
-    """Every plan of a run has that pool (sim/faults/plans.py). Its devices need no lease, so only it protects them.
+    """Every plan of a run has that pool (sim/runs/plans.py). Its devices need no lease, so only it protects them.
 
     It does not excuse a host that misses one plan, hears of the next one first, and so has a mixture of three.
     """
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._knowing: dict[str, str] = {}
         """Host → the peer that has stored the pool there."""

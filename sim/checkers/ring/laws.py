@@ -3,23 +3,19 @@ ring")."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.core.durable import Change, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.core.ring.ring import Ring
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
 
 EVERY = 40
 """The number of ring changes between two checks, each of which joins three rings in every order."""
 
 
 class RingsJoinInAnyOrder(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._changes = 0
         self._last: dict[str, Ring] = {}

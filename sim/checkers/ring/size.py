@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
 from ringipam.core.ownership.donor import BORDER_SIZE_MAX, RESERVE
+from ringipam.core.peer import Peer
 from ringipam.core.ring.ring import Ring
+from ringipam.model.address import Range
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from ringipam.core.peer import Peer
-    from ringipam.model.address import Range
-    from sim.world.releases import ReleasedPeer
+from sim.world.releases import ReleasedPeer
 
 ROOMY = 4096
 """A small range has few tokens in any case."""

@@ -6,23 +6,19 @@ replica counts with what it had at its host's promise. Hosts of an earlier relea
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Release
 from ringipam.core.durable import Change, PutLease, PutPledge, PutRegistration, PutRound
 from ringipam.core.events import Effect, Event
 from ringipam.model.lease import BLOCK, STATIC, Lease, spare_pool
-from sim.checkers.base import Checker, answers, frees, releases
-from sim.world.cluster import owned_by
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.checkers.base import Checker, answers
+from sim.world.cluster import BareWorld
+from sim.world.host import Host, owned_by
+from sim.world.requests import Request, frees, releases
 
 
 class AdoptedClaimsStay(Checker):
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._watched: dict[str, Lease] = {}
         """By lease number."""

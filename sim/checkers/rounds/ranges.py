@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.cluster import AddRange
 from ringipam.core.durable import Change, PutLease, PutRange
 from ringipam.core.events import Effect, Event
 from ringipam.errors import RequestTimeoutError
 from ringipam.model.address import Cidr
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request
 
 
 class RangesAreAgreedOn(Checker):
     """No two ranges overlap, whoever added them, and operators are told the truth about new ranges."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._known: dict[Cidr, str] = {}  # range → the first host that had it
         self._confirmed: dict[Cidr, str] = {}  # range → the peer that reported it as added

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.cluster import RemovePeers
 from ringipam.core.durable import Change, DropPledge, DropRound, PutMember, PutMeta, PutPledge, PutRound
 from ringipam.core.events import Effect, Event, Send
@@ -12,10 +10,9 @@ from ringipam.core.wire.members import Standing
 from ringipam.core.wire.space import Grant
 from ringipam.model.address import address_text
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request
 
 POLL_MS = 500
 CONFIRMED_MS = 6_500
@@ -25,7 +22,7 @@ CONFIRMED_MS = 6_500
 class TakeoversWerePromised(Checker):
     """Forced removals proceed without members that do not answer. All other rounds wait for every member."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._promised: set[tuple[str, str, int]] = set()  # member, coordinator, epoch
         self._open: dict[str, dict[int, None]] = {}  # coordinator → its rounds
@@ -74,7 +71,7 @@ class TakeoversWerePromised(Checker):
 class OnlyTheSilentAreRemoved(Checker):
     """No host is removed unless an operator confirms that it is off, and, without force, no member hears it."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._watched: dict[str, None] = {}  # hosts that live and are to be removed
         self._heard: dict[tuple[str, str], int] = {}  # member and target → linked since
@@ -125,7 +122,7 @@ class OnlyTheSilentAreRemoved(Checker):
 class PromisesAreKept(Checker):
     """No host grants space to a peer that leaves, has gone, or whose removal the host has promised."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._pledges: dict[str, dict[str, tuple[str, ...]]] = {}  # host → coordinator → targets
         self._standing: dict[str, dict[str, Standing]] = {}
@@ -167,7 +164,7 @@ class PromisesAreKept(Checker):
 class EpochsAndStandingsGoOn(Checker):
     """The highest epoch of a host never falls, and a peer that has gone is never a member again (S9, S10)."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
         self._epoch: dict[str, int] = {}  # peer → the highest epoch on its disk
         self._standing: dict[tuple[str, str], Standing] = {}  # (observer, peer) → standing

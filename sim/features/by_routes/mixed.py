@@ -5,18 +5,14 @@ Routes reach all hosts at once here. Which of two hosts keeps an address is the 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import Release
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.lease import TICKET
+from sim.assembly import World
+from sim.checkers.holders.use import EachAddressHasOneUser
+from sim.faults.fault import Fault
 from sim.features.feature import Feature
-
-if TYPE_CHECKING:
-    from sim.checkers.holders.use import EachAddressHasOneUser
-    from sim.faults.fault import Fault
-    from sim.world.cluster import World
 
 NETWORK = parse_cidr("10.103.0.0/28")
 CONTAINERS = 4

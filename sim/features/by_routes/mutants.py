@@ -5,7 +5,7 @@ from __future__ import annotations
 from ringipam.core.holders.admission import Admission
 from ringipam.core.holders.kinds.routed import may_keep
 from ringipam.core.rounds.pledges import Pledges
-from sim.mutants.mutant import Edit, caught_by_tests, one_user
+from sim.mutation import Edit, caught_by_tests, one_user
 
 MUTANTS = (
     one_user(

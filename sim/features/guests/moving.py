@@ -4,20 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases
 from ringipam.api.moves import AnswerQuestion, PlaceGuest, Question, Questions, TakeQuestions
+from ringipam.api.request import Answer, Verb
+from ringipam.core.events import Effect, Event
 from ringipam.core.wire.members import Standing
 from ringipam.errors import InUseError, RingIpamError
+from ringipam.model.lease import Lease
+from sim.assembly import World
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from ringipam.api.request import Answer, Verb
-    from ringipam.core.events import Effect, Event
-    from ringipam.model.lease import Lease
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.host import Host
 
 MACHINES = "machine:guest-0", "machine:guest-1"
 PLATFORMS = 3

@@ -12,9 +12,10 @@ from ringipam.features.machines.requests import AddressMachine, DhcpChanges, Put
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.lease import MAC_LABEL
 from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 from sim.checkers import Checker, Violation
 from sim.features.machines.hardware import RunningHardwareKeepsItsAddress, mac_of
-from sim.world.cluster import Request, World
+from sim.world.requests import Request
 
 POOL = "metal"
 SPAN = parse_cidr("10.0.0.0/29")
@@ -33,6 +34,8 @@ class Servers(Checker):
 
     Checks that no address is offered to two interfaces, and that each server offers what was promised to a user.
     """
+
+    world: World
 
     def __init__(self, world: World, rng: Rng, *names: str) -> None:
         super().__init__(world)

@@ -9,16 +9,14 @@ time, and would take what it is offered too.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
 from ringipam.api.leases import Leased, Release
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text
 from ringipam.model.lease import machine_of
+from sim.assembly import World
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
+from sim.world.requests import Request
 
 
 def mac_of(number: int, hardware: int) -> str:

@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Leased
 from ringipam.core.rng import Rng
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import Range, address_text
+from sim.assembly import World
 from sim.checkers.holders.use import OFFER, EachAddressHasOneUser, Use
+from sim.faults.fault import Fault
 from sim.faults.situations import OVERLAPS
 from sim.features.feature import TIMEOUT_MS, Feature, in_turn
 from sim.features.machines.daemon import POOL, Servers
 from sim.features.machines.hardware import mac_of, machine_with
 from sim.features.machines.technicians import Technicians
-
-if TYPE_CHECKING:
-    from sim.faults.fault import Fault
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.requests import Request
 
 MACHINES = 4
 TECHNICIANS = 300

@@ -17,7 +17,7 @@ from ringipam.core.unleased.addresses import UnleasedAddresses
 from ringipam.features.machines.dhcp import Dhcp
 from ringipam.features.machines.notice import Notice
 from ringipam.features.machines.rules import Machines
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Mutant, Shown, caught_by_tests, one_user
 
 _HARDWARE = (
     caught_by_tests(

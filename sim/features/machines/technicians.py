@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from ringipam.core.durable import Change, PutDocument, PutRegistration
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import machine_id
 from ringipam.model.machine import MACHINES
+from sim.assembly import World
 from sim.checkers.base import Checker
 from sim.faults.fault import crash_for
 from sim.features.feature import TIMEOUT_MS, in_turn
 from sim.features.machines.hardware import mac_of, machine_with
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.requests import Request
 
 PAUSE_MS = 1_200
 AWAY_MS = 5_000
@@ -26,6 +24,8 @@ SPARE_COMPUTERS = 3
 
 
 class Technicians(Checker):
+    world: World
+
     def __init__(self, world: World, numbers: Iterable[int], pool: str, since_ms: int, until_ms: int) -> None:
         super().__init__(world)
         self._rng = world.stream("technicians")

@@ -8,31 +8,28 @@ from __future__ import annotations
 import re
 from functools import partial
 from string import digits
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import json
 from msgspec.structs import replace
 
 from ringipam.api.leases import LeaseList, Release
+from ringipam.api.request import Verb
 from ringipam.core.durable import Change, PutDocument
+from ringipam.core.rng import Rng
 from ringipam.errors import InUseError, NotFoundError, RequestError
 from ringipam.features.names.pattern import parse_pattern
 from ringipam.features.names.requests import AddNames, ClaimName, LeaseName, RemoveNames
 from ringipam.features.names.sets import KIND
 from ringipam.model.address import address_text
-from ringipam.model.plan import Pool
-from sim.actors.workload import BRIDGE
+from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 from sim.checkers.base import Checker
+from sim.checkers.holders.use import EachAddressHasOneUser
 from sim.features.commands import send
 from sim.features.feature import Feature
-
-if TYPE_CHECKING:
-    from ringipam.api.request import Verb
-    from ringipam.core.rng import Rng
-    from ringipam.model.plan import Plan
-    from sim.checkers.holders.use import EachAddressHasOneUser
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.names import BRIDGE
 
 STREAM = "leased names"
 CHANCE = 250

@@ -6,7 +6,7 @@ from ringipam.core.leases.surveys import Surveys
 from ringipam.features.names.changes import Changes
 from ringipam.features.names.leasing import Leasing
 from ringipam.features.names.sets import read_set
-from sim.mutants.mutant import Edit, caught_by_tests
+from sim.mutation import Edit, caught_by_tests
 
 RULE = "leased names"
 

@@ -6,7 +6,6 @@ No packet is simulated. A host's filter is what its disk says: the networks, and
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from msgspec import json
 
@@ -17,11 +16,9 @@ from ringipam.model.address import Cidr, parse_subnet
 from ringipam.model.lease import Lease
 from ringipam.model.networks import NEW
 from ringipam.model.plan import POOL_PREFIX
+from sim.assembly import World
 from sim.checkers.base import Checker
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.host import Host
 
 TABLE = "network/"
 

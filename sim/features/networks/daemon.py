@@ -18,6 +18,7 @@ from ringipam.errors import NotReadyError
 from ringipam.features.networks.requests import CreateNetwork, RemoveNetwork
 from ringipam.model.address import Cidr, parse_subnet
 from ringipam.model.networks import TAG
+from sim.assembly import World
 from sim.checkers.base import Violation
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.ownership.inside import LeasesInsidePossession
@@ -25,8 +26,7 @@ from sim.checkers.ownership.possession import NoAddressPossessedTwice
 from sim.features.campaign import make_command
 from sim.features.commands import send
 from sim.features.networks.checker import NewNetworksAreApart
-from sim.runs.plan import Plan, Result
-from sim.world.cluster import World
+from sim.plan import Plan, Result
 
 RANGE = "10.32.0.0/16"
 HOSTS, NEWCOMERS = 5, 2

@@ -11,7 +11,7 @@ from ringipam.core.ownership.donor import Donor
 from ringipam.features.networks.creating import Creating
 from ringipam.features.networks.removing import Removing
 from ringipam.features.networks.rules import NetworkTables
-from sim.mutants.mutant import Edit, caught_by_tests
+from sim.mutation import Edit, caught_by_tests
 
 TESTED = (
     caught_by_tests(

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from ringipam.api.request import Verb
 from ringipam.errors import RingIpamError
 from ringipam.features.page.requests import Find, ShowHosts, ShowMap
 from ringipam.model.address import parse_cidr
+from sim.assembly import World
 from sim.checkers.base import Checker
+from sim.checkers.holders.use import EachAddressHasOneUser
 from sim.features.feature import Feature
-
-if TYPE_CHECKING:
-    from ringipam.api.request import Verb
-    from sim.checkers.holders.use import EachAddressHasOneUser
-    from sim.world.cluster import Request, World
+from sim.world.requests import Request
 
 CHANCE = 125
 """In how many of a thousand runs somebody looks."""

@@ -2,22 +2,13 @@
 
 from __future__ import annotations
 
-import argparse
-
-from sim.features.campaign import STRUCK, make_command, strict_run, time_of_users
+from sim.assembly import World
+from sim.features.campaign import StrictUsers
 from sim.features.pods.moving import SITUATIONS, MovingPods
-from sim.runs.plan import Result
-
-COUNTED = *SITUATIONS, *STRUCK
 
 
-def run(seed: int) -> Result:
-    """Run a seed of the strict profile with pods."""
-    strict = strict_run(seed, "pods")
-    strict.world.watch(MovingPods(strict.world, *time_of_users(strict.plan)))
-    return strict.complete()
+def _start(world: World, from_ms: int, until_ms: int) -> None:
+    world.watch(MovingPods(world, from_ms, until_ms))
 
 
-def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = commands.add_parser("pods", help="the strict profile, with pods that keep their addresses and move")
-    make_command(parser, run, COUNTED)
+STRICT = StrictUsers("pods", "the strict profile, with pods that keep their addresses and move", _start, SITUATIONS)

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from msgspec.structs import replace
 
+from ringipam.core.rng import Rng
+from ringipam.model.plan import Plan
+from sim.assembly import World
 from sim.features.feature import Feature
 from sim.features.pods.moving import MovingPods
-
-if TYPE_CHECKING:
-    from ringipam.core.rng import Rng
-    from ringipam.model.plan import Plan
-    from sim.world.cluster import World
 
 
 def _with_table(rng: Rng, world: World, plan: Plan) -> Plan:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, json
 
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, LeaseList, Release
+from ringipam.api.request import Answer, Verb
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event
 from ringipam.errors import InUseError, NotFoundError
@@ -17,13 +17,10 @@ from ringipam.features.pods.stays import document_name
 from ringipam.features.pods.tables import Keep
 from ringipam.model.attachment import INTERFACE, NAMESPACE, NETWORK, POD, SAME, SET
 from ringipam.model.lease import VIA
-from sim.actors.workload import KEPT_POD
+from sim.assembly import World
 from sim.checkers.base import Checker, restored
-
-if TYPE_CHECKING:
-    from ringipam.api.request import Answer, Verb
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.names import KEPT_POD
 
 NAMES = ("pg-0", "pg-1", "pg-2")
 TIMEOUT_MS, LOOK_MS = 3_000, 100

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, PutLease
+from ringipam.core.events import Effect, Event
 from ringipam.features.retiring.requests import MarkRange
 from ringipam.model.address import parse_cidr
 from ringipam.model.closed import DRAINING
+from sim.assembly import World
 from sim.checkers.base import Checker, restores
 from sim.checkers.offered import closed
 from sim.faults.fault import ring_everywhere
 from sim.features.feature import Feature
-
-if TYPE_CHECKING:
-    from ringipam.core.events import Effect, Event
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.host import Host
 
 CHANCE = 300
 """In how many of a thousand strict runs the cluster moves."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ringipam.features.routes.view import View
-from sim.mutants.mutant import Edit, Mutant
+from sim.mutation import Edit, Mutant
 
 MUTANTS = (
     Mutant(

@@ -14,9 +14,10 @@ from ringipam.features.spares.requests import KeepSpares, SparesToKeep
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.lease import ACTIVE, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED, spare_pool
 from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 from sim.checkers import Checker, Violation
-from sim.world.cluster import Request, World
 from sim.world.host import Host
+from sim.world.requests import Request
 
 KEEP_MS = 250
 TEST_MS = 300

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import Leave
+from ringipam.core.durable import Change
 from ringipam.features.spares import rules
 from ringipam.model.address import Range
 from ringipam.model.lease import SPARE, spare_id
+from sim.assembly import World
 from sim.checkers.holders.use import EachAddressHasOneUser, Use
+from sim.faults.fault import Fault
 from sim.features.feature import LEASE_MS, Feature
 from sim.features.spares.daemon import Interfaces
-
-if TYPE_CHECKING:
-    from ringipam.core.durable import Change
-    from sim.faults.fault import Fault
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.requests import Request
 
 
 class SpareKernels(Interfaces):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.leases.releases import Releases
 from ringipam.features.spares.rules import Spares
-from sim.mutants.mutant import Edit, caught_by_tests
+from sim.mutation import Edit, caught_by_tests
 
 TESTED = (
     caught_by_tests(

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ringipam.features.tenants.requests import AddToken, RevokeToken, StoreToken
 from ringipam.features.tenants.tokens import digest
 from ringipam.model.plan import TOKEN
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
+from sim.assembly import World
 
 PAUSE_MS = 100, 3_000
 IDS = 12

@@ -24,10 +24,12 @@ from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
 from ringipam.features.virtual.voters import LOST_MS
 from ringipam.model.address import address_text
 from ringipam.model.plan import GROUP_PREFIX, Group, Plan
+from sim.assembly import World
 from sim.checkers import Checker, Violation
 from sim.checkers.core.records import OneRecordAStep
-from sim.world.cluster import Request, World
+from sim.plan import seeds
 from sim.world.disk import CALM_DELAY_MS
+from sim.world.requests import Request
 
 KEEP_MS = 100
 """How often a daemon asks the core."""
@@ -270,8 +272,6 @@ def _await_groups(world: World, kernels: Kernels, addresses: list[int]) -> int:
 
 
 def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    from sim.runs.plan import seeds  # plans name faults, and the faults of groups need this module
-
     parser = commands.add_parser("groups", help="virtual addresses: none is ever up on two hosts")
     parser.set_defaults(do=main)
     parser.add_argument("--seeds", type=seeds, default=range(100), metavar="A..B", help="both included; 0..99 without")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from ringipam.api.leases import ClaimAddress
 from ringipam.core.holders.kinds import virtual
@@ -14,15 +14,14 @@ from ringipam.features.virtual.requests import Drain, GroupsToKeep, KeepGroups, 
 from ringipam.model.address import Range, address_text
 from ringipam.model.lease import MODE, group_id
 from ringipam.model.plan import AVAILABLE, Group, Plan
+from sim.assembly import World
 from sim.checkers.holders.use import EachAddressHasOneUser, Use
+from sim.faults.fault import Fault
 from sim.faults.situations import MODE_AVAILABLE
 from sim.features.feature import LEASE_MS, Feature
 from sim.features.virtual.daemon import Kernels
-
-if TYPE_CHECKING:
-    from sim.faults.fault import Fault
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.host import Host
+from sim.world.requests import Request
 
 GROUPS = ("web", "db", "api")
 

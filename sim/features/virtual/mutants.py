@@ -13,7 +13,7 @@ from ringipam.core.rounds.scopes import Scopes
 from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import Voters
-from sim.mutants.mutant import Edit, Explored, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Explored, Mutant, Shown, caught_by_tests, one_user
 
 TURNS = {
     "votes-while-silent": "abb00b11ccc22",

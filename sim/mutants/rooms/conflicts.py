@@ -5,7 +5,7 @@ from __future__ import annotations
 from ringipam.core.conflicts.displaced import DisplacedLeases
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.conflicts.resolutions import Resolutions
-from sim.mutants.mutant import Edit, caught_by_tests, one_user
+from sim.mutation import Edit, caught_by_tests, one_user
 
 _ANY_VIEW = Edit(Disputes.acknowledged, "self.history.fenced or", "True or")
 

@@ -8,7 +8,7 @@ from ringipam.core.outbox import Outbox
 from ringipam.core.peer import Peer
 from ringipam.core.settings import Settings
 from ringipam.core.state import State
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests
+from sim.mutation import Edit, Mutant, Shown, caught_by_tests
 from sim.world.host import Host
 
 _HASTY = (

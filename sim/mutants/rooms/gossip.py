@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ringipam.core.gossip.membership import Membership
 from ringipam.core.gossip.rumours import Rumours
-from sim.mutants.mutant import Edit, Mutant, Shown
+from sim.mutation import Edit, Mutant, Shown
 
 MUTANTS = (
     Mutant(

@@ -9,7 +9,7 @@ from ringipam.core.holders.kinds.routed import competing
 from ringipam.core.holders.release_rules import check_not_in_tunnel, check_not_lent, orphaned
 from ringipam.core.holders.strict_rests import StrictRests
 from ringipam.core.holders.table import AddressTable
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Mutant, Shown, caught_by_tests, one_user
 
 
 def _as_new_owner(condition: str, *, held: bool) -> Edit:

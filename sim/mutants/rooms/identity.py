@@ -7,7 +7,7 @@ from ringipam.core.identity.former import FormerPeers
 from ringipam.core.identity.history import History
 from ringipam.core.identity.machine import Machine
 from ringipam.core.identity.rejoin import Rejoins
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Mutant, Shown, caught_by_tests, one_user
 
 MUTANTS = (
     Mutant(

@@ -11,7 +11,7 @@ from ringipam.core.lasting.other_ring import LeasesFromOtherRing
 from ringipam.core.lasting.register import Register
 from ringipam.core.lasting.removed_hosts import RemovedHostFilter
 from ringipam.core.lasting.rules import LastingRules
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Mutant, Shown, caught_by_tests, one_user
 
 MUTANTS = (
     one_user(

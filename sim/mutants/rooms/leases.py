@@ -11,7 +11,7 @@ from ringipam.core.leases.finding.common import same_labels
 from ringipam.core.leases.listing import Listings
 from ringipam.core.leases.releases import Releases
 from ringipam.core.leases.repeated import asked_again, merged, relabelled
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Mutant, Shown, caught_by_tests, one_user
 
 _OTHERS = "self.leases.unavailable(source, taken)"
 

@@ -16,7 +16,7 @@ from ringipam.core.members.pages import Batches
 from ringipam.core.members.routing import Router
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.peer import Peer
-from sim.mutants.mutant import Edit, Explored, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Explored, Mutant, Shown, caught_by_tests, one_user
 
 _ELECTIONS = "split,isolate,pair,power-loss,crash,isolate-founder,crash-at-promise,slow-network,bridge,flap"
 _TWO_RINGS = (

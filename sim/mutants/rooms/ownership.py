@@ -9,7 +9,7 @@ from ringipam.core.ownership.possession import Possession
 from ringipam.core.ownership.ranges import Ranges
 from ringipam.core.ownership.search import Searches
 from ringipam.core.ring.ring import Ring
-from sim.mutants.mutant import Edit, Explored, Mutant, Shown, caught_by_tests
+from sim.mutation import Edit, Explored, Mutant, Shown, caught_by_tests
 
 _PARTLY_LINKED = "slow-link,pair,split,bridge,swizzle-clog,slow-network,one-way,delay-tail"
 _COPIES = "copies,stale-copies,disorder,slow-network"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ringipam.core.plan.planner import Planner
 from ringipam.core.plan.pools import Pools
 from ringipam.model.plan import ForHosts
-from sim.mutants.mutant import Edit, caught_by_tests
+from sim.mutation import Edit, caught_by_tests
 
 TESTED = (
     caught_by_tests(

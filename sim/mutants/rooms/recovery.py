@@ -6,7 +6,7 @@ from ringipam.core.recovery.claims_after_reboot import ClaimsAfterReboot
 from ringipam.core.recovery.recovery import Recovery
 from ringipam.core.recovery.replica_merge import ReplicaMerge
 from ringipam.core.recovery.replication import Replication
-from sim.mutants.mutant import Edit, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Mutant, Shown, caught_by_tests, one_user
 
 MUTANTS = (
     one_user(

@@ -8,7 +8,7 @@ from ringipam.core.ring.fingerprint import encode_range, salted_hash
 from ringipam.core.ring.quarantine import Quarantine
 from ringipam.core.ring.ring import Ring
 from ringipam.core.ring.space import Space
-from sim.mutants.mutant import Edit, Mutant, Shown
+from sim.mutation import Edit, Mutant, Shown
 
 MUTANTS = (
     Mutant(

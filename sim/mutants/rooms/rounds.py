@@ -9,7 +9,7 @@ from ringipam.core.rounds.pledges import Pledges
 from ringipam.core.rounds.rounds import Rounds
 from ringipam.core.rounds.scopes import Scopes
 from ringipam.core.rounds.unannounced import UnannouncedTakeover
-from sim.mutants.mutant import Edit, Explored, Mutant, Shown, caught_by_tests, one_user
+from sim.mutation import Edit, Explored, Mutant, Shown, caught_by_tests, one_user
 
 _BY = ("explore",)
 

@@ -6,7 +6,7 @@ from ringipam.core.unleased.addresses import UnleasedAddresses
 from ringipam.core.unleased.gateways import Gateways
 from ringipam.core.unleased.probes import ProbeExchange
 from ringipam.core.unleased.routers import Routers
-from sim.mutants.mutant import Edit, Mutant, caught_by_tests, one_user
+from sim.mutation import Edit, Mutant, caught_by_tests, one_user
 
 MUTANTS = (
     Mutant(

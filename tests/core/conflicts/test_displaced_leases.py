@@ -17,7 +17,7 @@ from ringipam.model.address import parse_cidr
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE
 from ringipam.model.config import parse_init
 from ringipam.model.lease import ANONYMOUS, VIA, Lease
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def allocate(world: World, holder: str, interface: str = "eth0") -> Lease:

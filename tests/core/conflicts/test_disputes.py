@@ -26,7 +26,7 @@ from ringipam.core.wire.space import Denial, Denied, Dispute, Disputed, SpaceReq
 from ringipam.errors import FencedError, NoSpaceError, NotFoundError, NotReadyError, PeerError
 from ringipam.model.address import Range
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def told(solo: Solo) -> list[Dispute]:

@@ -11,7 +11,7 @@ from ringipam.core.ownership import possession
 from ringipam.core.ownership.possession import Possession
 from ringipam.core.ring.intervals import merged
 from ringipam.model.address import Range, parse_cidr
-from sim.world.cluster import World
+from sim.assembly import World
 
 WHOLE = parse_cidr("10.0.0.0/27")
 

@@ -23,7 +23,7 @@ from ringipam.core.wire.space import Dispute
 from ringipam.errors import InUseError, NotFoundError, RequestError, RequestTimeoutError
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import parse_init
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_an_address_in_conflict_is_not_issued_before_the_other_host_was_heard() -> None:

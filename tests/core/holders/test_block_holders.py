@@ -23,7 +23,7 @@ from ringipam.core.wire.space import Dispute
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RequestTimeoutError
 from ringipam.model.address import Cidr, Range, address_text, parse_address, parse_cidr
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def block_of(world: World, host: str) -> Lease:

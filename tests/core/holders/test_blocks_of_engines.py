@@ -12,7 +12,7 @@ from ringipam.api.leases import AllocateBlock, Reconcile, Release
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from ringipam.model.lease import RETURNED_BY, Lease
-from sim.world.cluster import World
+from sim.assembly import World
 
 COMMAND = "ringipam podman remove web"
 

@@ -15,8 +15,8 @@ from ringipam.api.request import Verb
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
 from ringipam.model.address import Range, parse_cidr
+from sim.assembly import World
 from sim.features.machines.daemon import SPAN, begin
-from sim.world.cluster import World
 
 ADDRESS, EXCLUDED = ip("10.0.0.5"), parse_cidr("10.0.0.4/30")
 

@@ -18,7 +18,7 @@ from ringipam.api.views import Why
 from ringipam.core import keys
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.address import Range, address_text, parse_cidr
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def remove_while_running(world: World, host: str) -> None:

@@ -10,7 +10,7 @@ from support.verbs import answer, submit
 from ringipam.api.cluster import Prime
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.settings import name_of
-from sim.world.cluster import World
+from sim.assembly import World
 
 CLONES = "h1", "h2", "h3"
 

@@ -16,7 +16,7 @@ from ringipam.core import keys
 from ringipam.core.identity.history import REBOOT_MS, TRUST_MS, History
 from ringipam.errors import FencedError, NotReadyError, RequestTimeoutError
 from ringipam.model.address import parse_cidr
-from sim.world.cluster import World
+from sim.assembly import World
 
 SLACK_MS = 1_500
 

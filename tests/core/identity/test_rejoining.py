@@ -24,7 +24,7 @@ from ringipam.core.wire.members import Health, Introduce, Member, Standing
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
 from ringipam.errors import FencedError, NotReadyError, RequestError
 from ringipam.model.address import Range
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def rejoined(solo: Solo, verb: Rejoin) -> dict[str, object]:

@@ -17,7 +17,7 @@ from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import NotReadyError
 from ringipam.model.address import address_text
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 HOSTS = "h1", "h2"
 

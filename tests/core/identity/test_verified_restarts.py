@@ -20,7 +20,7 @@ from ringipam.api.views import ShowStatus
 from ringipam.core.identity.history import TRUST_MS
 from ringipam.core.wire.links import Recall
 from ringipam.errors import FencedError
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def ring(hosts: int = 5, *, verify: bool = True) -> World:

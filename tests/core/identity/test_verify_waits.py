@@ -18,7 +18,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.holders.kinds.virtual import GroupUse
 from ringipam.core.wire.links import Recall
 from ringipam.errors import FencedError, NotReadyError
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def restart_with_verify(world: World, name: str) -> None:

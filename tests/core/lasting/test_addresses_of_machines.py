@@ -21,9 +21,9 @@ from ringipam.features.machines.requests import AddressMachine, PutMachine, Remo
 from ringipam.model.address import Range
 from ringipam.model.lease import gateway_id
 from ringipam.model.plan import Group, Plan
+from sim.assembly import World
 from sim.features.machines import daemon as dhcp
 from sim.features.machines.daemon import POOL, SLOWEST_MS, SPAN, begin
-from sim.world.cluster import World
 
 
 def next_address(world: World, host: str) -> int:

@@ -10,7 +10,7 @@ from ringipam.api.cluster import Leave
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine
-from sim.world.cluster import World
+from sim.assembly import World
 
 ANN, BOB = (Allocate(f"user:{name}", None, 8_000) for name in ("ann", "bob"))
 

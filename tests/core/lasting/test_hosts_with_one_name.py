@@ -15,7 +15,7 @@ from ringipam.core.unleased.address_reports import OWN
 from ringipam.errors import InUseError, NotFoundError
 from ringipam.model.lease import STATIC, VIA, gateway_id
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 DEVICE = ClaimAddress("db", ip("10.0.0.35"), 24, 5_000)
 

@@ -32,7 +32,7 @@ from ringipam.errors import (
 )
 from ringipam.model.address import IPV4, Address
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 
 BOB = "user:bob"
 

@@ -12,7 +12,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, LeaseList, Leases, Relea
 from ringipam.core.wire.gossip import CompareRegister
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import InUseError, NotReadyError
-from sim.world.cluster import World
+from sim.assembly import World
 
 ADDRESS = ip("10.0.0.9")
 

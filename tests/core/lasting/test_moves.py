@@ -14,8 +14,8 @@ from ringipam.api.moves import AnswerQuestion, ListCallers, PlaceGuest, TakeQues
 from ringipam.core.wire.leases import LastingAnswer
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.model.lease import Lease
+from sim.assembly import World
 from sim.features.guests.moving import NoGuestOnTwoHosts
-from sim.world.cluster import World
 
 pytestmark = pytest.mark.feature("guests")
 

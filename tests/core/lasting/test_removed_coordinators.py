@@ -11,7 +11,7 @@ from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.core.wire.gossip import CompareRegister
 from ringipam.errors import NotReadyError, RequestTimeoutError
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def remove(world: World, *hosts: str, on: str = "h2", force: bool = False) -> None:

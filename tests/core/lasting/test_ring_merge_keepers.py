@@ -16,7 +16,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Lease
 from ringipam.core.members.kinds import KEPT
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 @pytest.mark.parametrize("holder", ["container", "user:bob"])

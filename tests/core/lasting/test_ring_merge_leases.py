@@ -21,7 +21,7 @@ from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import RENAMED, Lease
 from ringipam.model.plan import Group, Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_a_user_keeps_the_address() -> None:

@@ -18,7 +18,7 @@ from ringipam.errors import NoSpaceError
 from ringipam.features.machines.requests import RemoveMachine
 from ringipam.model.address import parse_address
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def look_around(world: World) -> None:

@@ -15,7 +15,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.errors import NoSpaceError, NotReadyError, RequestError
 from ringipam.model.config import parse_init
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def three_rings(*dialling: str) -> World:

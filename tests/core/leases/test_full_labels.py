@@ -10,7 +10,7 @@ from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine
 from ringipam.model.attachment import ASKED_FOR, BOOT
 from ringipam.model.lease import DESCRIPTION, ENDING, LABELS_MAX, USED_BY_MAX, Lease, fitted
-from sim.world.cluster import World
+from sim.assembly import World
 
 FULL = {f"label{number}": "x" for number in range(LABELS_MAX)}
 

@@ -13,7 +13,7 @@ from ringipam.api.leases import ClaimAddress, Leases, Release
 from ringipam.core.leases.listing import AGAIN_MS, SILENT_MS
 from ringipam.errors import NotFoundError
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def passed_on_while_off(old: str = "user:old") -> World:

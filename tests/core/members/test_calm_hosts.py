@@ -24,10 +24,10 @@ from ringipam.core.unleased.addresses import SILENT_MS
 from ringipam.core.wire.links import Envelope
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.plan import read_plan
+from sim.assembly import World
 from sim.checkers.base import Checker
 from sim.play.roster import Roster
 from sim.play.site import Site
-from sim.world.cluster import World
 from sim.world.host import Host
 
 COUNT = MANY + 2

@@ -18,9 +18,9 @@ from ringipam.core.members.told import Tell
 from ringipam.core.peer import Peer
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 from sim.checkers.base import Violation
 from sim.mutants import applied
-from sim.world.cluster import World
 from sim.world.host import Host
 
 CIDRS = {"red": "10.0.0.64/28", "blue": "10.0.0.80/28", "green": "10.0.0.96/28"}

@@ -20,7 +20,7 @@ from ringipam.core.wire.leases import LeaseQuery
 from ringipam.core.wire.links import Envelope
 from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.model.address import parse_cidr
-from sim.world.cluster import World
+from sim.assembly import World
 
 # ── S5 ───────────────────────────────────────────────────────────────────────────────────────────
 

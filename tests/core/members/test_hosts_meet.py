@@ -7,7 +7,7 @@ from support.verbs import answer
 
 from ringipam.api.cluster import Connect, Forget, Prime
 from ringipam.api.leases import Allocate, Leased
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_electors_that_know_only_an_observer_form_a_ring() -> None:

@@ -15,8 +15,8 @@ from ringipam.core.gossip.roster import POSITIONS
 from ringipam.core.members.keepers import KEEPERS
 from ringipam.core.peer import Peer
 from ringipam.model.config import Init, Mode
+from sim.assembly import World
 from sim.checkers import Checker
-from sim.world.cluster import World
 from sim.world.host import Host
 
 NAMES = [f"h{number}" for number in range(1, 19)]

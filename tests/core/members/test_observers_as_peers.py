@@ -9,7 +9,7 @@ from support.verbs import submit
 
 from ringipam.api.cluster import Connect, Forget, Prime
 from ringipam.api.views import ShowStatus
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def launched(peers: dict[str, str], forming: str, off: str = "") -> World:

@@ -14,7 +14,7 @@ from ringipam.core.members.routing import FLOOD_MAX
 from ringipam.core.wire.gossip import Digest, Members
 from ringipam.core.wire.links import Envelope, Position, RecallQuery
 from ringipam.core.wire.members import Ack, Health, Member, Ping
-from sim.world.cluster import World
+from sim.assembly import World
 
 FOUNDERS = ("h1", "h2", "h3")
 

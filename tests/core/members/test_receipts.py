@@ -7,7 +7,7 @@ from support.worlds import with_old_host, world_of
 
 from ringipam.core.events import DeadlinePassed
 from ringipam.core.members.receipts import SILENT_MS, Unconfirmed
-from sim.world.cluster import World
+from sim.assembly import World
 
 KIND, NAME = "motd/", "motd/text"
 

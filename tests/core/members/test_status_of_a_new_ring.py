@@ -10,7 +10,7 @@ from support.worlds import filled
 
 from ringipam.api.cluster import Prime
 from ringipam.api.views import ShowStatus
-from sim.world.cluster import World
+from sim.assembly import World
 
 ALARM = re.compile("no_space|no free address|none free|lost")
 

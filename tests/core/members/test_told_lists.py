@@ -5,7 +5,7 @@ from support.worlds import world_of
 
 from ringipam.core.members.told import Tell, told, told_version
 from ringipam.errors import NotReadyError
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def heard(world: World, host: str) -> list[str]:

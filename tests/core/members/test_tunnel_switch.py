@@ -15,7 +15,7 @@ from ringipam.core.wire.members import Tunnel
 from ringipam.errors import NotReadyError, RequestError, RequestTimeoutError
 from ringipam.features.routes.requests import FindRoutes, ReleaseTunnelAddress, SwitchTunnels, TellTunnel
 from ringipam.model.lease import STATIC, TUNNEL, VIA, check_new_holder
-from sim.world.cluster import World
+from sim.assembly import World
 
 ON, OFF = SwitchTunnels("on", 5_000), SwitchTunnels("off", 5_000)
 

@@ -18,7 +18,7 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Hello, Refused
 from ringipam.errors import PeerError
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 from sim.world.releases import ARCHIVE, released
 
 PEER = "h2.00000000bbbb"

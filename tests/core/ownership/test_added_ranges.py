@@ -14,7 +14,7 @@ from ringipam.features.routes.requests import FindRoutes
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
 from ringipam.model.preference import Added, by_preference, read_added
-from sim.world.cluster import World
+from sim.assembly import World
 
 OLD, OFFICE = "10.0.0.0/26", "9.0.0.0/24"
 ISSUABLE = 62

@@ -21,7 +21,7 @@ from ringipam.core import keys
 from ringipam.core.plan.defaults import PLAN_MS
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 LOW, HIGH = "10.0.0.0/24", "10.1.0.0/28"
 COVERED = Apply(Plan({"storage": Pool(LOW)}))

@@ -14,7 +14,7 @@ from ringipam.core.ownership.fairshare import FairShare
 from ringipam.model.address import Range, parse_address, parse_cidr
 from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 SHOP = "10.0.64.0/20"
 

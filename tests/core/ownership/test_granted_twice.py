@@ -15,7 +15,7 @@ from ringipam.core.durable import Stored
 from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import Cidr, address_text
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def parted(first: str, second: str) -> tuple[World, int, Stored]:

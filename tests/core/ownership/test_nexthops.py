@@ -18,7 +18,7 @@ from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwn
 from ringipam.features.routes.rules import route_inputs
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 HOP = ip("192.168.77.1")
 

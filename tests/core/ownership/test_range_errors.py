@@ -17,7 +17,7 @@ from ringipam.core.wire.rounds import AskRemoval
 from ringipam.errors import NotReadyError, OutOfRangeError, RequestError
 from ringipam.model.address import parse_cidr, parse_range
 from ringipam.model.config import Config
-from sim.world.cluster import World
+from sim.assembly import World
 
 OTHER = "other.00000000bbbb"
 PLACE = "other:6783"

@@ -22,8 +22,8 @@ from ringipam.features.machines.requests import AddressMachine, PutMachine, Remo
 from ringipam.model.address import parse_address
 from ringipam.model.lease import MODE, PASSED
 from ringipam.model.plan import AVAILABLE, MAJORITY, Group, Plan, Pool
+from sim.assembly import World
 from sim.features.machines.daemon import Servers
-from sim.world.cluster import World
 
 
 def state_of(world: World, host: str) -> State:

@@ -23,7 +23,8 @@ from ringipam.core.wire.members import Health, Member
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.errors import FencedError, RequestError
 from ringipam.model.address import Range, address_text
-from sim.world.cluster import Request, World
+from sim.assembly import World
+from sim.world.requests import Request
 
 
 @pytest.mark.parametrize(

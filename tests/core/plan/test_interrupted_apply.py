@@ -10,7 +10,7 @@ from support.worlds import world_of
 from ringipam.api.cluster import Apply
 from ringipam.model.address import parse_address
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 PRINTERS = Pool("10.0.0.0/29", managed=False)
 PLAN = Plan(pool={"printers": PRINTERS})

@@ -14,7 +14,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, R
 from ringipam.errors import NoSpaceError, NotFoundError, OutOfRangeError
 from ringipam.model.address import parse_address
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 RETURNED_MS = 35_000
 """Within this time a host gives away what it may not use: rests and a round of housekeeping."""

@@ -28,7 +28,7 @@ from ringipam.core.wire.links import Envelope
 from ringipam.errors import OutOfRangeError, RequestError
 from ringipam.model.address import parse_address
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX, Plan, Pool, read_plan
-from sim.world.cluster import World
+from sim.assembly import World
 
 B = "b.00000000000b"
 PODS, OTHER = Pool("10.0.0.0/26"), Pool("10.0.0.64/26")

@@ -18,7 +18,7 @@ from ringipam.core.wire.links import Envelope, Message
 from ringipam.core.wire.members import AreaUsage, UsageFound, UsageQuery
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 RANGE, DB = "10.0.0.0/16", Pool("10.0.200.0/24")
 """The pool lies in the part of one founder."""

@@ -17,7 +17,7 @@ from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 
 BLOCK = AllocateBlock("net", 28, None, 5_000)
 

@@ -20,7 +20,7 @@ from ringipam.core.identity.history import REBOOT_MS
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.model.address import parse_address
 from ringipam.model.lease import STATIC, VIA
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 @pytest.mark.parametrize("accident", [lost, put_back])

@@ -14,7 +14,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.api.views import ShowConflicts
 from ringipam.errors import NotReadyError
 from ringipam.model.lease import Lease
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def rejoined(later: str, *, fenced_ms: int = 15_000, has_ended: bool = False, dead: int = 0) -> tuple[World, Lease]:

@@ -18,7 +18,7 @@ from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.members import Standing
 from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError
 from ringipam.model.lease import VIA, Lease, gateway_id
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 @pytest.mark.parametrize("after_ms", [0, 10_000])

@@ -17,7 +17,7 @@ from ringipam.errors import InUseError
 from ringipam.model.address import parse_address
 from ringipam.runtimes.docker.driver import BLOCK, ENDPOINT, Driver
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool, PoolRequest
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def driver_on_h2(world: World) -> Driver:

@@ -24,7 +24,7 @@ from ringipam.model.address import parse_address
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS
 from ringipam.model.lease import TICKET, VIA, Lease
 from ringipam.model.public import NO_LABELS
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def lost_while_parted(

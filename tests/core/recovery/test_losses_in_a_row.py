@@ -15,7 +15,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leases, Release
 from ringipam.core.durable import Stored
 from ringipam.errors import NotFoundError, NotReadyError, RequestTimeoutError
 from ringipam.model.lease import DESCRIPTION
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def copied(world: World) -> set[str]:

@@ -18,7 +18,7 @@ from ringipam.core.wire.leases import FindReplicas
 from ringipam.core.wire.members import Health, Member
 from ringipam.errors import RequestTimeoutError
 from ringipam.model.config import parse_init
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_a_host_with_an_empty_disk_has_its_leases_again_and_nobody_else_gets_them() -> None:

@@ -11,7 +11,7 @@ from support.worlds import SOON_MS, allocate, copies_of, leases_on, world_of
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import ClaimAddress, Release
 from ringipam.errors import RingIpamError
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def lost_without_replicas_in_reach() -> World:

@@ -23,7 +23,7 @@ from ringipam.model.address import parse_address, parse_cidr, to_address
 from ringipam.model.attachment import BOOT
 from ringipam.model.config import parse_init
 from ringipam.model.lease import TICKET, VIA, Lease
-from sim.world.cluster import World
+from sim.assembly import World
 
 HOUR_MS = 3_600_000
 ROUTED = RecordLease("", "routed", parse_address("10.1.0.7"), 24, "container", {TICKET: "1"})

@@ -18,7 +18,7 @@ from ringipam.core.rng import Rng
 from ringipam.core.wire.leases import CopyLeases
 from ringipam.core.wire.links import Envelope
 from ringipam.errors import NotFoundError, RequestError
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def copied_leases(world: World) -> list[str]:

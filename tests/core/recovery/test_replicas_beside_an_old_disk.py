@@ -15,7 +15,7 @@ from ringipam.api.leases import ClaimAddress, Release
 from ringipam.core.identity.history import History
 from ringipam.core.wire.links import Envelope, Message
 from ringipam.model.address import parse_address
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def old_disk_beside_h3(seed: int, copies: int) -> World:

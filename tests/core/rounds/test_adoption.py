@@ -22,7 +22,7 @@ from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RequestTime
 from ringipam.model.address import parse_cidr
 from ringipam.model.lease import AUXILIARY, CONTAINER, EXPOSED, RETURNED_BY, ROLE, SHARED_GATEWAY, STATIC, VIA, Lease
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 from sim.world.releases import ARCHIVE, released
 
 AT = "10.0.0.50"

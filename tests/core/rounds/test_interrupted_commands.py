@@ -18,7 +18,7 @@ from ringipam.features.machines.requests import AssociateMachine, PutMachine, Re
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 PRINTERS = Plan(pool={"printers": Pool("10.0.0.0/29", managed=False)})
 

@@ -24,7 +24,7 @@ from ringipam.core.wire.space import Denied
 from ringipam.errors import FencedError, NotReadyError, RequestError, RequestTimeoutError
 from ringipam.model.address import Range
 from ringipam.model.lease import gateway_id
-from sim.world.cluster import World
+from sim.assembly import World
 
 A = "a.00000000aaaa"
 B = "b.00000000bbbb"

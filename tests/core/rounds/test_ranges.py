@@ -19,7 +19,7 @@ from ringipam.core.wire.rounds import AskRemoval, DenyRemoval, PromiseRemoval
 from ringipam.core.wire.space import Grant, Rest, SpaceRequest
 from ringipam.errors import NoSpaceError, RequestError, RequestTimeoutError
 from ringipam.model.address import Cidr, parse_cidr
-from sim.world.cluster import World
+from sim.assembly import World
 
 NEW = parse_cidr("10.1.0.0/24")
 V6 = parse_cidr("fd00::/64")

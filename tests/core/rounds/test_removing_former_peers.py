@@ -7,7 +7,7 @@ from support.verbs import lose_disk, submit
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate
 from ringipam.errors import RequestTimeoutError
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_former_selves_can_be_removed_though_both_hosts_lost_their_disks_at_once() -> None:

@@ -18,7 +18,7 @@ from ringipam.errors import InUseError, RequestTimeoutError
 from ringipam.model.address import address_text
 from ringipam.model.lease import NAMED, VIA
 from ringipam.model.plan import Group
-from sim.world.cluster import World
+from sim.assembly import World
 from sim.world.releases import ARCHIVE, released
 
 

@@ -20,7 +20,7 @@ from ringipam.model.address import Range, parse_address
 from ringipam.model.config import parse_init
 from ringipam.model.lease import ROLE, STATIC, VIA, gateway_id
 from ringipam.model.plan import Group
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 @pytest.mark.parametrize("leaves", [True, False])

@@ -21,7 +21,7 @@ from ringipam.runtimes.cni.issuer import Issuer
 from ringipam.runtimes.cni.ranges import AddressRange
 from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.pools import LOCAL, DockerPool
-from sim.world.cluster import World
+from sim.assembly import World
 
 GATEWAY = "10.0.0.2"
 AT = parse_address(GATEWAY)

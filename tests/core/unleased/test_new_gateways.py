@@ -22,7 +22,7 @@ from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestErro
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.lease import VIA, gateway_id, spare_id
 from ringipam.model.plan import Group, Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def had(world: World, host: str, gateway: int, use: str = OWN) -> None:

@@ -11,7 +11,7 @@ from running import Run
 
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.features.importing.ground import Keep
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_a_late_release_does_not_end_a_lease_that_was_kept() -> None:

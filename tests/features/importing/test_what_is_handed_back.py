@@ -18,7 +18,7 @@ from ringipam.features.importing import handback
 from ringipam.features.importing.ground import ShowObstacles
 from ringipam.features.machines.requests import RemoveMachine
 from ringipam.model.address import address_text, enclosing
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_a_removed_machine_may_still_have_its_address() -> None:

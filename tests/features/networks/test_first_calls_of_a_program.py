@@ -12,7 +12,7 @@ from ringipam import Config, InUseError, Lease, NotReadyError, RequestError, Sto
 from ringipam.api import cluster
 from ringipam.model.address import parse_range
 from ringipam.model.config import load_config
-from sim.world.cluster import World
+from sim.assembly import World
 
 RANGE = "10.32.0.0/16"
 CHANGES = {

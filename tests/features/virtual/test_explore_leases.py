@@ -14,7 +14,7 @@ from sim.__main__ import main
 from sim.features.virtual.explore import explore
 from sim.features.virtual.lease_worlds import LEASES, LeaseWorld
 from sim.mutants import Edit
-from sim.mutants.mutant import edited
+from sim.mutation import edited
 
 
 def test_an_address_is_up_once_in_every_state() -> None:

@@ -8,7 +8,7 @@ from ringipam.features.virtual.groups import Groups
 from sim.checkers import Violation
 from sim.features.virtual.daemon import run
 from sim.mutants import Edit
-from sim.mutants.mutant import edited
+from sim.mutation import edited
 
 
 @pytest.mark.parametrize("seed", range(1, 9))

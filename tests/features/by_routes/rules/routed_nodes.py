@@ -27,7 +27,7 @@ from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Plan, Pool
 from ringipam.model.tickets import Ticket
-from sim.world.cluster import World
+from sim.assembly import World
 
 CLONE_NEWNET = 0x40000000
 LOOPBACK = 1

@@ -22,7 +22,7 @@ from ringipam.model.address import Cidr, parse_address, parse_cidr
 from ringipam.model.lease import TICKET, VIA
 from ringipam.model.plan import Group, Plan, Pool
 from ringipam.model.tickets import new_ticket
-from sim.world.cluster import World
+from sim.assembly import World
 
 ADDRESS = parse_address("10.60.0.9")
 

@@ -22,7 +22,7 @@ from ringipam.model.address import IPV4, Range, parse_address, parse_cidr
 from ringipam.model.lease import NAMED, TICKET, VIA
 from ringipam.model.plan import Group, Plan, Pool
 from ringipam.model.tickets import new_ticket
-from sim.world.cluster import World
+from sim.assembly import World
 
 pytestmark = pytest.mark.feature("virtual")
 

@@ -19,7 +19,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.errors import FencedError, NotReadyError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.lease import TICKET, VIA
-from sim.world.cluster import World
+from sim.assembly import World
 
 WEB = RecordLease("", "web", ip("10.60.0.1"), 29, "container", {TICKET: "1 boot 0.1"})
 NEW = RecordLease("", "new", ip("10.60.0.2"), 29, "container", {TICKET: "2"})

@@ -17,8 +17,8 @@ from ringipam.core.wire.members import Ack, Ping
 from ringipam.features.dns import publisher, subscriber
 from ringipam.features.dns.messages import NamesChanged, NamesPage, NamesWanted
 from ringipam.features.dns.requests import AwaitNamesWanted, ServeNames
+from sim.assembly import World
 from sim.measure.mesh import mesh
-from sim.world.cluster import World
 
 DOMAIN = "weave.local"
 MANY = FLOOD_MAX + 4

@@ -17,7 +17,7 @@ from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
 from ringipam.features.dns.messages import NamesChanged, NamesPage, NamesVersions, NamesWanted
 from ringipam.features.dns.requests import ServeNames, ShowNames
-from sim.world.cluster import World
+from sim.assembly import World
 from sim.world.network import Weather
 from sim.world.releases import ARCHIVE, released
 

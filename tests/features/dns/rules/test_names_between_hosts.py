@@ -15,8 +15,8 @@ from ringipam.features.dns.messages import PAGE, NamesChanged, NamesPage, NamesW
 from ringipam.features.dns.requests import AwaitNamesWanted, ChangeNames, NameContainers, ServeNames, ShowNames
 from ringipam.model.attachment import HOST_NAME, NAMESPACE, POD
 from ringipam.model.endpoint import Endpoint
+from sim.assembly import World
 from sim.measure.mesh import mesh
-from sim.world.cluster import World
 from sim.world.network import Weather
 
 DOMAIN = "weave.local"

@@ -18,7 +18,7 @@ from ringipam.model.address import parse_address
 from ringipam.model.endpoint import Endpoint
 from ringipam.model.networks import TAG
 from ringipam.model.plan import read_plan
-from sim.world.cluster import World
+from sim.assembly import World
 
 pytestmark = pytest.mark.feature("networks")
 AGREED_MS = 3_000

@@ -15,8 +15,8 @@ from ringipam.core.members.routing import FLOOD_MAX
 from ringipam.core.timers import SLOW_MS
 from ringipam.features.dns import audience, messages, subscriber
 from ringipam.features.dns.requests import NameContainers, ServeNames, ShowNames
+from sim.assembly import World
 from sim.measure.mesh import mesh
-from sim.world.cluster import World
 
 DOMAIN = "weave.local"
 MANY = FLOOD_MAX + 4

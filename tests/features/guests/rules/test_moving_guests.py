@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from sim.features.guests.daemon import run
+from sim.commands.features import run_with
+from sim.features.guests.daemon import STRICT
 from sim.features.guests.moving import SITUATIONS
 from sim.mutants import applied
 
 
 def test_a_seed_with_moves_passes_all_checkers() -> None:
-    result = run(0)
+    result = run_with(STRICT, 0)
 
     assert result.violation is None
     assert result.marks.keys() >= set(SITUATIONS)
@@ -16,4 +17,4 @@ def test_a_seed_with_moves_passes_all_checkers() -> None:
 
 def test_a_guest_on_two_hosts_is_caught() -> None:
     with applied("connected-guest-moves"):
-        assert run(0).checker == "NoGuestOnTwoHosts"
+        assert run_with(STRICT, 0).checker == "NoGuestOnTwoHosts"

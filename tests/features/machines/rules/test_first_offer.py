@@ -20,8 +20,8 @@ from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 from sim.features.machines.daemon import POOL, SPAN, Servers, begin
-from sim.world.cluster import World
 
 MAC, OTHER_MAC = "02:00:5e:10:00:01", "02:00:5e:10:00:77"
 

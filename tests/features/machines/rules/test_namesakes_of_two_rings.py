@@ -13,9 +13,9 @@ from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError, NotFoundError
 from ringipam.features.machines.requests import PutMachine, RemoveMachine
 from ringipam.model.lease import DESCRIPTION
+from sim.assembly import World
 from sim.checkers.base import Violation
 from sim.checkers.holders.use import EachAddressHasOneUser, Use
-from sim.world.cluster import World
 
 
 @pytest.mark.parametrize("holder", ["machine:m1", f"machine:m1@{OTHER}"])

@@ -15,8 +15,8 @@ from ringipam.errors import NotReadyError, RequestError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 from sim.features.machines.daemon import Servers
-from sim.world.cluster import World
 
 NET = parse_cidr("10.0.0.0/27")
 THIRD = "02:00:5e:10:00:03"

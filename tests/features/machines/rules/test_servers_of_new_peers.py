@@ -14,8 +14,8 @@ from ringipam.api.views import ShowStatus
 from ringipam.errors import NotReadyError
 from ringipam.features.machines.requests import PutMachine
 from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 from sim.features.machines.daemon import POOL, SPAN, Servers
-from sim.world.cluster import World
 
 MAC, ADDRESS = "02:00:5e:10:00:01", SPAN.start + 3
 WITH_DHCP = Apply(Plan(pool={POOL: Pool(str(SPAN), announce=("dhcp",))}))

@@ -14,8 +14,8 @@ from ringipam.errors import RingIpamError
 from ringipam.features.names.pattern import parse_pattern
 from ringipam.features.names.requests import AddNames, ClaimName, LeaseName, RemoveNames, ShowLeasedNames
 from ringipam.model.plan import read_plan
+from sim.assembly import World
 from sim.features.commands import send
-from sim.world.cluster import World
 
 WEB = "web-[0-9]{3}"
 POOLS = {"servers": {"cidr": "10.0.0.64/26", "gateway": "10.0.0.65"}, "others": {"cidr": "10.0.0.192/28"}}

@@ -10,7 +10,7 @@ import pytest
 from ringipam.features.names.sets import NameSet
 from sim.features.names.mixed import has_names
 from sim.mutants import TESTED, Edit
-from sim.mutants.mutant import edited
+from sim.mutation import edited
 from sim.runs.run import Plan, Run
 
 ONE_NAME = (Edit(NameSet.name_at, "address - self.cidr.start", "0"),)

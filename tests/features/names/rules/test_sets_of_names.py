@@ -32,7 +32,7 @@ from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.features.names.pattern import parse_pattern
 from ringipam.features.names.sets import SETS_MAX, NameSet, read_set
 from ringipam.model.address import parse_cidr
-from sim.world.cluster import World
+from sim.assembly import World
 
 RIVAL = add("rival", "web-0[0-9a-f]{2}", "others")
 

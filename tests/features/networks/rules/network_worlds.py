@@ -11,7 +11,7 @@ from ringipam.api.cluster import Prime, ShowPlan
 from ringipam.features.networks.requests import CreateNetwork
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.networks import TAG
-from sim.world.cluster import World
+from sim.assembly import World
 
 RANGE = "10.32.0.0/16"
 

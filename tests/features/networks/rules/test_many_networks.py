@@ -18,7 +18,7 @@ from ringipam.features.networks.requests import CreateNetwork, ShowNetworks
 from ringipam.model.address import Cidr, parse_address
 from ringipam.model.networks import TAG
 from ringipam.model.plan import POOLS_MAX, POOLS_MAX_BEFORE, Plan, read_plan
-from sim.world.cluster import World
+from sim.assembly import World
 
 RANGE = "10.32.0.0/15"
 

@@ -19,10 +19,10 @@ from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.lease import ROLE, VIA, gateway_id
 from ringipam.model.networks import TAG
 from ringipam.model.plan import read_plan
+from sim.assembly import World
 from sim.features.commands import send
 from sim.features.networks.daemon import SITUATIONS, run
 from sim.mutants import applied
-from sim.world.cluster import World
 
 
 def removal(world: World, host: str, name: str):

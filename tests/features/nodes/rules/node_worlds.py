@@ -10,7 +10,7 @@ from support.verbs import answer
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate
 from ringipam.features.nodes.requests import AreNodesWanted, DeclareNode, DialNodes, JudgeNodes
-from sim.world.cluster import World
+from sim.assembly import World
 
 CLUSTER = "k8s"
 LONG_ENOUGH_MS = 140_000

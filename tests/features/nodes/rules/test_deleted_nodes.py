@@ -24,7 +24,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.features.nodes import declarations, removing
 from ringipam.model.address import parse_address
-from sim.world.cluster import World
+from sim.assembly import World
 
 FIRST_THREE = nodes("h1", "h2", "h3")
 

@@ -9,7 +9,7 @@ from support.verbs import answer, restart, submit, warnings
 from ringipam.api.cluster import Forget, Prime
 from ringipam.api.leases import Allocate
 from ringipam.api.views import ShowStatus
-from sim.world.cluster import World
+from sim.assembly import World
 
 THOUSAND = [f"n{number}" for number in range(1_000)]
 

@@ -16,7 +16,7 @@ from ringipam.model.address import parse_cidr
 from ringipam.model.attachment import INTERFACE, NAMESPACE, NETWORK, POD, SAME, SET
 from ringipam.model.lease import VIA
 from ringipam.model.plan import read_plan
-from sim.world.cluster import World
+from sim.assembly import World
 
 SUBNET = "10.0.0.0/28"
 KEEP = {"keep": {"databases": {"pods": ["db/pg-*"], "for": "24h"}}}

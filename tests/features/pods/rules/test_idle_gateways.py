@@ -13,7 +13,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.lease import ROLE, SHARED_GATEWAY, VIA, Lease, gateway_id
-from sim.world.cluster import World
+from sim.assembly import World
 
 SUBNET, FURTHER, OTHER = "10.0.0.16/28", "10.0.0.32/28", "10.0.0.64/28"
 POOLS = {"a": {"cidr": SUBNET}, "b": {"cidr": FURTHER}, "other": {"cidr": OTHER}}

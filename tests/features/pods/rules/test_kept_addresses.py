@@ -16,7 +16,7 @@ from ringipam.api.views import Why
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RequestTimeoutError
 from ringipam.features.pods.requests import ChooseKept, Chosen, ForgetKept, ShowKept
 from ringipam.model.address import parse_address, parse_cidr
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def exhaust(world: World, host: str, prefix: str) -> set[str]:

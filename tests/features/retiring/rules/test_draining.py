@@ -41,7 +41,7 @@ from ringipam.model.address import Cidr, parse_address, parse_cidr
 from ringipam.model.closed import RETIRED
 from ringipam.model.lease import VIA, gateway_id
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 OLD, NEW, PART = map(parse_cidr, ("10.0.0.0/24", "10.1.0.0/24", "10.0.0.64/27"))
 

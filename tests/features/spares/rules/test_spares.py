@@ -23,8 +23,8 @@ from ringipam.model.address import Range, address_text, parse_address, parse_sub
 from ringipam.model.lease import ACTIVE, MARKED, RESERVED, STANDBY, STATE, UNALLOCATED, UNMANAGED
 from ringipam.model.marks import bits_of, mark_of
 from ringipam.model.plan import Plan, Pool, read_plan
+from sim.assembly import World
 from sim.features.spares.daemon import NEIGHBOURS, Interfaces, run
-from sim.world.cluster import World
 
 POOL = Pool("10.0.0.0/26", announce=("arp",), standby=1, test="10.0.0.254", release_after_s=60)
 

@@ -26,7 +26,7 @@ from ringipam.features.spares.rules import RECOVERY_MS
 from ringipam.model.config import parse_init
 from ringipam.model.lease import ACTIVE, SERVED_BY, STANDBY, STATE, Lease, spare_id
 from ringipam.model.plan import Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 READY = {STATE: STANDBY}
 

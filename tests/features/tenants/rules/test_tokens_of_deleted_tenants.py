@@ -9,7 +9,7 @@ from support.worlds import world_of
 from token_worlds import accepts, apply, caller, id_of, plan, storing
 
 from ringipam.features.tenants.requests import ShowTokens
-from sim.world.cluster import World
+from sim.assembly import World
 
 BOTH = plan(acme=["a"], globex=["b"])
 

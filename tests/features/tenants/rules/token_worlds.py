@@ -12,7 +12,7 @@ from ringipam.features.tenants.directory import Directory
 from ringipam.features.tenants.requests import AddToken, StoreToken
 from ringipam.features.tenants.tokens import digest
 from ringipam.model.plan import read_plan
-from sim.world.cluster import World
+from sim.assembly import World
 
 POOLS = {"a": {"cidr": "10.0.0.64/27"}, "b": {"cidr": "10.0.0.96/27"}, "c": {"cidr": "10.0.0.128/27"}}
 SECRET = bytes(range(32))

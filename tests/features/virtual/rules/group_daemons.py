@@ -9,8 +9,9 @@ from support.verbs import submit
 from ringipam.api.leases import ClaimAddress
 from ringipam.errors import RingIpamError
 from ringipam.features.virtual.requests import GroupsToKeep, KeepGroups
+from sim.assembly import World
 from sim.features.virtual.daemon import Kernels
-from sim.world.cluster import Request, World
+from sim.world.requests import Request
 
 LEASE_MS = 2_000
 """How often a daemon leases the addresses of groups (features/virtual/host.py)."""

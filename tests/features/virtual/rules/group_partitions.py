@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def part(world: World, *side: str) -> None:

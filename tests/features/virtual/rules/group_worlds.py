@@ -9,7 +9,7 @@ from support.solo import ip
 from support.verbs import answer
 
 from ringipam.api.leases import Allocate, Leased
-from sim.world.cluster import World
+from sim.assembly import World
 
 Mode = Literal["majority", "available"]
 WEB = ip("10.0.0.20")

@@ -14,7 +14,7 @@ from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.model.lease import STATE, spare_id
 from ringipam.model.plan import Group, Plan
-from sim.world.cluster import World
+from sim.assembly import World
 
 BY_MAJORITY = Group(("10.0.0.20/24",), prefer="h2", mode="majority")
 

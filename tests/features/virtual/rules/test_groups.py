@@ -32,8 +32,8 @@ from ringipam.features.virtual.messages import (
 )
 from ringipam.features.virtual.requests import Drain, KeepGroups, KnownNeighbours, MoveGroup, Neighbour, ShareNeighbours
 from ringipam.model.plan import Group, Plan, Pool, without_contested
+from sim.assembly import World
 from sim.features.virtual.daemon import Kernels
-from sim.world.cluster import World
 
 WEB = ip("192.0.2.1")
 

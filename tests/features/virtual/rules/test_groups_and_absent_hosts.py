@@ -23,7 +23,7 @@ from ringipam.errors import InUseError, NotReadyError
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.features.virtual.voters import FirstVoters
 from ringipam.model.plan import Group, Plan
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 @pytest.mark.parametrize(("name", "mode"), [("www", "majority"), ("web", "available")])

@@ -22,7 +22,7 @@ from ringipam.errors import RequestTimeoutError
 from ringipam.features.virtual.requests import ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 def test_an_address_that_is_up_in_a_new_range_is_not_granted_before_it_is_leased() -> None:

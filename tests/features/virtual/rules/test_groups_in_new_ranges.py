@@ -15,7 +15,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Leased
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 ADDRESS = ip("10.1.0.5")
 RANGE = parse_cidr("10.1.0.0/24")

@@ -22,7 +22,7 @@ from ringipam.features.virtual.requests import MoveGroup, ShowGroups
 from ringipam.model.address import parse_cidr
 from ringipam.model.lease import MODE, spare_id
 from ringipam.model.plan import Group, Plan, Pool
-from sim.world.cluster import World
+from sim.assembly import World
 
 
 @pytest.mark.parametrize("holder", ["container", "user:ann"])

@@ -21,9 +21,9 @@ from ringipam.core.wire.links import Envelope, Hello, Recall
 from ringipam.core.wire.members import Health
 from ringipam.model.address import address_text
 from ringipam.model.plan import Group, Plan, Pool
+from sim.assembly import World
 from sim.checkers import Violation
 from sim.mutants import applied
-from sim.world.cluster import World
 
 OUTSIDE, INSIDE = "198.51.100.1", "10.0.0.200"
 Mode = Literal["majority", "available"]

@@ -1,24 +1,21 @@
-"""What operators change while all features are used (sim/features/world.py): the plan, and what features add."""
+"""What operators change while all features are used (sim/runs/features.py): the plan, and what features add."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Reconcile, Release
 from ringipam.core.rng import Rng
 from ringipam.model.address import address_text
 from ringipam.model.plan import GROUP_PREFIX, POOL_PREFIX, Plan, Pool
-from sim.actors.workload import BRIDGE, PRINTER
+from sim.assembly import Features, World
 from sim.faults.fault import A, Fault, Kind, cut_for
 from sim.faults.situations import OVERLAPS
 from sim.features import mixed
 from sim.features.feature import TIMEOUT_MS, Feature, in_turn
-from sim.world.cluster import START_MS, World
-
-if TYPE_CHECKING:
-    from sim.features.world import Features
+from sim.world.cluster import START_MS
+from sim.world.names import BRIDGE, PRINTER
 
 PARTED_MS = 8_000
 BEGIN_MS = 6_000

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from ringipam.core.rng import Rng
 from sim.actors.workload import Ask
-from sim.faults import Fault
+from sim.faults.fault import Fault
 from sim.world.lulls import Lulls
 
 LULLS = 250
@@ -38,7 +38,7 @@ class Plan:
     released: str = ""
     """The archive of the release that some hosts run (sim/world/releases.py), or "" if all run today's code."""
     features: bool = False
-    """Whether groups, spare addresses, DHCP and a second ring take part (sim/features/world.py)."""
+    """Whether groups, spare addresses, DHCP and a second ring take part (sim/runs/features.py)."""
     mutant: str = ""
     """The name of a mutant (sim/mutants) to run on; "" is the sound core."""
     strict: bool = False

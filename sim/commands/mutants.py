@@ -20,7 +20,7 @@ from sim.explore.worlds import BY_NAME
 from sim.features import explorations
 from sim.mutants import MUTANTS, TESTED, Mutant, applied, known
 from sim.mutants.caught import Catcher, catchers
-from sim.runs.plan import seeds
+from sim.plan import seeds
 from sim.runs.run import Plan, Run
 from sim.world.host import Host
 

@@ -6,20 +6,19 @@ They repeat each order until it is carried out.
 from __future__ import annotations
 
 from types import UnionType
-from typing import TYPE_CHECKING
 
 from ringipam.api.cluster import AddRange, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Release
 from ringipam.core.peer import Peer
+from ringipam.core.rng import Rng
 from ringipam.core.settings import name_of
 from ringipam.core.wire.members import Standing
 from ringipam.errors import RingIpamError
 from ringipam.model.address import Cidr
-
-if TYPE_CHECKING:
-    from ringipam.core.rng import Rng
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request
+from sim.world.watcher import NoOrders
 
 LOOK_MS = 2_000
 TIMEOUT_MS = 15_000
@@ -31,13 +30,12 @@ TIDY = 700
 """The share of seeds, in per mille, in which all dead hosts are removed at the end."""
 
 
-class Orders:
-    def __init__(self, world: World) -> None:
+class Orders(NoOrders):
+    def __init__(self, world: BareWorld) -> None:
+        super().__init__()
         self.world = world
         self.tidies = False
         """Whether all dead hosts are removed at the end, not only those of a removal fault."""
-        self.dead: dict[str, None] = {}
-        """Peers to be removed."""
         self.leaving: dict[str, str] = {}
         """Hosts that are to leave, and what they do afterwards: `stop`, `stay` or `rejoin`."""
         self.condemned: dict[str, None] = {}

@@ -7,7 +7,7 @@ place in the code. Each fault has the mark `fault NAME`.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringipam.api.cluster import AddRange
 from ringipam.api.leases import (
@@ -40,6 +40,7 @@ from ringipam.core.events import Cancelled, Close, DeadlinePassed, Effect, Event
 from ringipam.core.gossip import antientropy
 from ringipam.core.ownership import donor, possession
 from ringipam.core.ring.quarantine import Rows
+from ringipam.core.settings import name_of
 from ringipam.core.wire.election import Accept, Promise, Rejected, StartElection
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import Compare, Ranges, Rumour
@@ -51,17 +52,17 @@ from ringipam.core.wire.space import Denial, Denied, Dispute, Grant, SpaceReques
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, NotReadyError, RequestError, RequestTimeoutError
 from ringipam.model.address import ALL_ADDRESSES, Range
 from ringipam.model.lease import BLOCK
-from sim.checkers.base import Checker, frees
+from sim.assembly import World
+from sim.checkers.base import Checker
 from sim.checkers.leases.idempotence import NETWORK
 from sim.checkers.offered import sources
-from sim.faults import KINDS, plans, snapshots
+from sim.faults import snapshots
 from sim.faults.fault import A
 from sim.features import mixed
-from sim.view.words import name_of
-
-if TYPE_CHECKING:
-    from sim.world.cluster import Request, World
-    from sim.world.host import Host
+from sim.runs import plans
+from sim.runs.faults import KINDS
+from sim.world.host import Host
+from sim.world.requests import Request, frees
 
 MANY_TOKENS = 40
 

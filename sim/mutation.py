@@ -68,7 +68,7 @@ class Mutant:
     explored: Explored | None = None
     """The world to explore instead of running seeds."""
     features: bool = False
-    """Whether the runs have all features (sim/features/world.py)."""
+    """Whether the runs have all features (sim/runs/features.py)."""
 
 
 def caught_by_tests(rule: str, name: str, does: str, *edits: Edit) -> Mutant:

@@ -7,16 +7,14 @@ and all rings are equal again.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
-from ringipam.core.durable import Change, PutLease, PutRound
+from ringipam.core.durable import Change, PutLease, PutRound, Stored
 from ringipam.core.ring.intervals import Intervals, to_ranges
 from ringipam.model.address import Range
-
-if TYPE_CHECKING:
-    from sim.world.cluster import World
-    from sim.world.host import Host
+from sim.world.host import Host, owned_by
+from sim.world.loop import Loop
 
 REVIEW_MS = 1_000
 
@@ -37,7 +35,9 @@ class Lapse:
 
 @dataclass(slots=True, eq=False)
 class Doubts:
-    world: World
+    loop: Loop
+    hosts: Mapping[str, Host]
+    is_converged: Callable[[], bool]
     possession: Intervals = field(default_factory=Intervals)
     """Ranges that two hosts may possess at the moment."""
     leases: Intervals = field(default_factory=Intervals)
@@ -64,27 +64,25 @@ class Doubts:
     def over_lease(self, start: int, end: int) -> None:
         """Allow two leases for an address in `[start, end)`."""
         if not self.leases.size:
-            self.world.loop.after(REVIEW_MS, self._review)
+            self.loop.after(REVIEW_MS, self._review)
         self.leases.add(start, end)
         self.ever.add(start, end)
 
     def _review(self) -> None:
         """End the excuses once every host has noticed, except for addresses that are leased by then."""
         unaware = self._at_large({*self.removed_alive, *(lapse.peer for lapse in self.lapses)})
-        twins = self.copies and all(self.world.hosts[name].wanted for name in self.copies)
-        if not unaware and not twins and self.world.converged:
+        twins = self.copies and all(self.hosts[name].wanted for name in self.copies)
+        if not unaware and not twins and self.is_converged():
             self.settled()
-            disks = [host.disk.durable for host in self.world.hosts.values() if host.wanted]
+            disks = [host.disk.durable for host in self.hosts.values() if host.wanted]
             leased = {lease.at for disk in disks for lease in disk.leases.values()}
             self.leases = Intervals(to_ranges(sorted(address for address in leased if address in self.leases)))
         if self.leases.size:
-            self.world.loop.after(REVIEW_MS, self._review)
+            self.loop.after(REVIEW_MS, self._review)
 
     def _at_large(self, peers: set[str]) -> bool:
         """Whether one of these peers has not noticed yet."""
-        return any(
-            host.wanted and host.settings.peer in peers and not host.fenced for host in self.world.hosts.values()
-        )
+        return any(host.wanted and host.settings.peer in peers and not host.fenced for host in self.hosts.values())
 
     def excuses(self, start: int, end: int) -> bool:
         """Whether two hosts may possess any address of `[start, end)`."""
@@ -97,16 +95,36 @@ class Doubts:
         """Whether every address of `[start, end)` was ever in doubt."""
         return self.ever.count(start, end) == end - start
 
-    def went_back(
-        self, host: Host, given: Intervals, forgotten: list[Range], owned: list[Range], known: int, why: str
-    ) -> None:
-        """A host's disk was rolled back. It has `forgotten` these leases, and that it has `given` these ranges away.
+    def copied(self, original: Host, name: str) -> None:
+        """A second host with this name runs from a copy of the disk of `original`."""
+        self.copies.update({original.name: name, name: original.name})
+        self.copied_ms = self.loop.now
+        self.forgetful.add(original.settings.peer)
+        for owned in owned_by(original.disk.durable, original):
+            self.over(*owned)
 
-        Its claims to all that it `owned` can contradict what others know, which is recorded as a conflict.
+    def goes_back(self, host: Host, earlier: Stored, why: str) -> None:
+        """A host's disk is about to be rolled back. It forgets leases, and that it has given ranges away.
+
+        Its claims to all that it has owned can contradict what others know, which is recorded as a conflict.
         """
+        before = host.disk.durable
+        given = Intervals(owned_by(earlier, host))
+        given.discard_all(owned_by(before, host))
+        for number in earlier.leases.keys() - before.leases.keys():
+            given.add(*earlier.leases[number].span)  # it has these leases again, though they were released
+        for number in earlier.leases.keys() & before.leases.keys():
+            if earlier.leases[number].class_ != before.leases[number].class_:
+                given.add(*earlier.leases[number].span)  # it was claimed, and `reconcile` can release it again
+        forgotten = [before.leases[number].span for number in before.leases.keys() - earlier.leases.keys()]
+        for address, change in before.register.items():
+            if change.held and earlier.register.get(address) != change:
+                forgotten.append(Range(address, address + 1))
+        known = int(earlier.meta.get("commit", "0 0").split()[0])
+        owned = [*owned_by(before, host), *owned_by(earlier, host)]
         self.forgotten.update(span.start for span in forgotten)
         addresses = Intervals(sorted([*given, *forgotten]))
-        self.lapses.append(Lapse(host.name, host.settings.peer, self.world.loop.now, known, why, addresses))
+        self.lapses.append(Lapse(host.name, host.settings.peer, self.loop.now, known, why, addresses))
         self.forgetful.add(host.settings.peer)
         for start, end in [*addresses, *owned]:
             self.over(start, end)
@@ -126,12 +144,12 @@ class Doubts:
         """A takeover from a host that may come back."""
         alive = [
             host.settings.peer
-            for host in self.world.hosts.values()
+            for host in self.hosts.values()
             if host.wanted and not host.stranger and host.settings.peer in change.round.targets
         ]
         self.removed_alive.update(alive)
         # A removed host is not asked, so it also loses the addresses that its former peers own.
-        removed = (host for host in self.world.hosts.values() if host.settings.peer in self.removed_alive)
+        removed = (host for host in self.hosts.values() if host.settings.peer in self.removed_alive)
         former = {peer for host in removed for peer in host.disk.durable.meta.get("former", "").split()}
         if alive or self._at_large(self.removed_alive) or not former.isdisjoint(change.round.targets):
             for start, end in change.round.taken:
@@ -140,7 +158,7 @@ class Doubts:
     @property
     def two_run_as_one(self) -> bool:
         """The other hosts keep a link to only one of the two."""
-        return bool(self.copies) and all(self.world.hosts[name].up for name in self.copies)
+        return bool(self.copies) and all(self.hosts[name].up for name in self.copies)
 
     def settled(self) -> None:
         """All rings are equal and every host has noticed, so from now on nothing may be possessed twice."""
