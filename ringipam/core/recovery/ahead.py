@@ -11,11 +11,12 @@ from hashlib import blake2b
 
 from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.members.gossip import CHANGES_PAGE, pages
-from ringipam.core.ownership.possession import RANGES_PER_MESSAGE_MAX, check_ranges
+from ringipam.core.ownership.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.part import Part
 from ringipam.core.ring.fingerprint import encode_range
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.settings import name_of
+from ringipam.core.wire.gossip import check_ranges
 from ringipam.core.wire.leases import FindReplicas, StoreLasting
 from ringipam.model.address import ALL_ADDRESSES, Range
 

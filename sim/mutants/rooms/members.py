@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ringipam.core.members.confirmation import Confirmation
 from ringipam.core.members.dialler import Dialler
 from ringipam.core.members.duplicates import Duplicates
 from ringipam.core.members.election import Election
@@ -153,7 +154,7 @@ MUTANTS = (
         ("explore",),
         (
             Edit(
-                Gossip._confirm,
+                Confirmation._confirm,
                 "not awaited and (self.history.heard or not self._knows_nobody)",
                 "self.history.heard",
             ),
@@ -172,7 +173,7 @@ MUTANTS = (
         "first-answer-confirms",
         19,
         "The first member that remembers a host confirms its data, although it may be as old itself.",
-        Edit(Gossip._confirm, "not awaited and ", ""),
+        Edit(Confirmation._confirm, "not awaited and ", ""),
     ),
     Mutant(
         "plan-comes-piece-by-piece",
@@ -271,26 +272,26 @@ TESTED = (
         "S12",
         "recalls-ignored",
         "A host ignores what others remember of its history.",
-        Edit(Gossip.recalled, "self.history.confront(recall.position, sender, recall.replica_commit)", "pass"),
+        Edit(Confirmation.recalled, "self.history.confront(recall.position, sender, recall.replica_commit)", "pass"),
     ),
     caught_by_tests(
         "S12",
         "lost-links-do-not-matter",
         "A host that has lost all links issues addresses without being confirmed again.",
-        Edit(Gossip.lost, "if peer in self.members and not self._links.neighbours():", "if False:"),
+        Edit(Confirmation.lost, "if peer in self.members and not self._links.neighbours():", "if False:"),
     ),
     caught_by_tests(
         "S12",
         "positions-told-in-doubt",
         "A host whose data is not confirmed tells others its position.",
-        Edit(Gossip._doubt, "self.members.position = None", "pass"),
+        Edit(Confirmation._doubt, "self.members.position = None", "pass"),
     ),
     caught_by_tests(
         "S13",
         "twins-not-told",
         "A member that hears two hosts with one identity tells neither of the other.",
         Edit(
-            Gossip._compare_position,
+            Confirmation.compare_position,
             "self.effects.send(sender, replace(self._links.recall(sender), position=before))",
             "pass",
         ),
@@ -299,25 +300,25 @@ TESTED = (
         "S27",
         "no-commit-lost-so-current",
         "A data directory that turns up again is confirmed without the leases of the peer in between.",
-        Edit(Gossip._confirm, " and not self._may_lack_leases()", ""),
+        Edit(Confirmation._confirm, " and not self._may_lack_leases()", ""),
     ),
     caught_by_tests(
         "S27",
         "objection-is-sent-once",
         "A member forgets the position of an earlier process, although its objection was lost on the way.",
-        Edit(Gossip._compare_position, "can_hear = is_answer or", "can_hear = True or"),
+        Edit(Confirmation.compare_position, "can_hear = is_answer or", "can_hear = True or"),
     ),
     caught_by_tests(
         "S12",
         "confirmed-by-an-old-ring",
         "A member confirms a host that owns the address of one of its leases, as it has not heard of that grant.",
-        Edit(Gossip.recalled, " or awaits_report", ""),
+        Edit(Confirmation.recalled, " or awaits_report", ""),
     ),
     caught_by_tests(
         "S12",
         "confirmed-without-newcomers",
         "A host that was off issues addresses before it knows the members that have joined since.",
-        Edit(Gossip.recalled, " or recall.members > len(self.members)", ""),
+        Edit(Confirmation.recalled, " or recall.members > len(self.members)", ""),
     ),
     caught_by_tests(
         "S40",
@@ -329,13 +330,13 @@ TESTED = (
         "S40",
         "issues-before-it-has-the-plan",
         "After a start, a host issues as soon as all members have answered, although they know a later plan.",
-        Edit(Gossip._confirm, "self._with_other_documents() or ", ""),
+        Edit(Confirmation._confirm, "self._with_other_documents() or ", ""),
     ),
     caught_by_tests(
         "S12",
         "first-share-is-issued-at-once",
         "A new ring issues the addresses that its members have by routes.",
-        Edit(Gossip.enter, "if self.history.in_first_wait:", "if False:"),
+        Edit(Confirmation.enter, "if self.history.in_first_wait:", "if False:"),
     ),
     caught_by_tests(
         "S13",
