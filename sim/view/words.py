@@ -187,6 +187,8 @@ class Words:
         match body:
             case SpaceRequest():
                 kind = "all of" if body.exact else f"{body.want} of"
+                if body.any_block:
+                    kind = f"any block of {body.want} in"
                 urgent = ", somebody waits" if body.urgent else ", ahead of need"
                 return (
                     f"SpaceRequest {_number(body.number)}: may I have {kind} {self.range(body.start, body.end)}{urgent}"

@@ -244,6 +244,7 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         st.booleans(),
         lease_ids,
         st.booleans(),
+        st.booleans(),
     ),
     Grant: st.builds(Grant, counts, segments, some(extents(Rest, counts))),
     Denied: st.builds(Denied, counts, st.sampled_from(Denial), st.just("") | ids, segments, widths),

@@ -34,7 +34,7 @@ PREFETCH_PAUSE_MS = 10_000
 ASKED_AT_ONCE = 3
 """How many donors are asked for free addresses before a request gets a resting address. One donor may be down."""
 BLOCKS_TRIED_MAX = 16
-"""How many blocks of other hosts are asked for before a request fails."""
+"""How many blocks of other hosts are asked for by address, before their owners are asked for any block."""
 SHARE_MIN = 64
 """The smallest share. A request for a share goes to a donor that can give it in one piece, if there is such a donor."""
 TEMPORARY = (Denial.NO_WITNESS, Denial.NOT_YET, Denial.RESTING)
@@ -53,6 +53,8 @@ class Key(NamedTuple):
     """Whether no other block will do."""
     donor: str = ""
     """The only peer that is asked, if several are asked at once."""
+    block: int = 0
+    """The size of the block, if any free block in the range is wanted."""
 
 
 @dataclass(slots=True, eq=False)
@@ -118,7 +120,13 @@ class Searches(Part):
 
     def add_waiter(self, wanted: Range, want: int, *, exact: bool, is_named: bool = False) -> Waiter:
         """Search for space on behalf of a request, until `remove_waiter`."""
-        key = Key(wanted, exact, urgent=True, is_named=is_named)
+        return self._add_waiter(Key(wanted, exact, urgent=True, is_named=is_named), want)
+
+    def add_block_waiter(self, within: Range, size: int) -> Waiter:
+        """Like `add_waiter`, for any free block. Its donor chooses the block, and gives even its last."""
+        return self._add_waiter(Key(within, exact=False, urgent=True, block=size), size)
+
+    def _add_waiter(self, key: Key, want: int) -> Waiter:
         search = self._searches.setdefault(key, _Search(key, want))
         search.want = max(search.want, want)
         waiter = Waiter(key, self._exchanges.last)
@@ -196,8 +204,10 @@ class Searches(Part):
         """The reachable owners that may still give something to this request."""
         return [
             peer
-            for peer in self.owners(waiter.key.wanted).others
-            if self.members.reachable(peer) and (peer not in waiter.refused or waiter.refused[peer].reason in TEMPORARY)
+            for peer, owned in self.owners(waiter.key.wanted).others.items()
+            if owned >= waiter.key.block
+            and self.members.reachable(peer)
+            and (peer not in waiter.refused or waiter.refused[peer].reason in TEMPORARY)
         ]
 
     def blocks_elsewhere(self, within: Range, size: int) -> list[Range]:
@@ -260,7 +270,7 @@ class Searches(Part):
             self._ask(search, donor)
 
     def _ask(self, search: _Search, donor: str) -> None:
-        (start, end), exact, urgent, is_named, _ = search.key
+        (start, end), exact, urgent, is_named, _, block = search.key
         timeout_ms = self.settings.donor_ms
         if exact:
             self.possession.note_asked(search.key.wanted)
@@ -268,11 +278,13 @@ class Searches(Part):
         is_unaware = is_claim and not self.unleased.hosts_with(start)
         lasting = self.register.at(start) if is_claim else None
         adopted = lasting.lease if lasting and lasting.adopted_from else ""
+        any_block = block > 0
+        exact = exact or any_block
         knows_no_pool = not (self.pools.within(search.key.wanted) if exact else self.pools.of(start))
 
         def request(number: int) -> SpaceRequest:
             known = range_fingerprint(self.possession.ring, search.key.wanted, number)
-            added = is_named, is_unaware, adopted, knows_no_pool
+            added = is_named, is_unaware, adopted, knows_no_pool, any_block
             return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known, *added)
 
         search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))

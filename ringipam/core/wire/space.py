@@ -47,6 +47,11 @@ class SpaceRequest(Body):
     """For a claim: the number of the adopted lease that the sender has stored for the address (safety.md S46)."""
     knows_no_pool: Added[bool] = False
     """The sender knows no pool at `start`, or with `exact` in all of the range (safety.md S50)."""
+    any_block: Added[bool] = False
+    """The sender wants any free aligned block of `want` addresses, even the donor's last. New in protocol 7.
+
+    `exact` is set too. So release 0.6 refuses, instead of granting a part of a block.
+    """
 
 
 @message(10)

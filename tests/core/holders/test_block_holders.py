@@ -217,7 +217,6 @@ def test_a_block_that_is_asked_for_by_its_subnet_is_granted_although_it_is_much_
     block = parse_cidr("10.0.0.64/26")
     assert world.owner_of("10.0.0.64") == "h1"
 
-    refusal(world, "h2", AllocateBlock("chosen", 26, block, 5_000, is_new=True), NoSpaceError)
     assert leased(answer(world, "h2", AllocateBlock("network", 26, block, 5_000))).block == block
 
 

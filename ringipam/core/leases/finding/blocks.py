@@ -4,8 +4,11 @@ The request gets the first of these that exists:
 
 1. The block that its id has already.
 2. A free block of this host.
-3. A block that another host grants. The ring shows who owns a block, but not whether the block is free. So the finder
-   lists some candidates once, and asks for one after the other. It fails when the last candidate is refused.
+3. A block that another host can spare. The ring shows who owns a block, but not whether the block is free. So the
+   finder lists some candidates once, and asks for one after the other.
+4. Any free block of another host, even its last. The request fails when every reachable owner has refused.
+
+A block comes from one owner. Free addresses of several hosts are not put together.
 
 Blocks never overlap, and no block is chosen that covers this host's `--subnet` (safety.md S33).
 """
@@ -21,13 +24,19 @@ from ringipam.errors import NoSpaceError
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import BLOCK
 
+KEPT_MS = 5_000
+"""For how long after an attempt other hosts get no part of a block that is being searched for devices."""
+
 
 class BlockItem(Item):
     candidates: list[Range] | None = None
     """Blocks of other hosts to ask for, the last block first. None until they are listed."""
+    last_resorts: list[tuple[Range, int]] | None = None
+    """Where to ask for any block, and its size, the last range first. None until no candidate is left."""
 
     def start_over(self) -> None:
         self.candidates = None
+        self.last_resorts = None
 
 
 class BlockFinder(BaseFinder):
@@ -49,8 +58,15 @@ class BlockFinder(BaseFinder):
         if (exactly := claimed_by(verb)) is not None:
             self.holders.check_not_of_another(*exactly)
         if (found := self._free_block(item, verb)) is not None:
-            return found if self._rules.may_begin_block(found.subnet.range) else Wait.ADMISSION
+            return found if self._rules.may_begin_block(found.subnet.range) else self._await_admission(item)
         return self._search(item, verb)
+
+    def _await_admission(self, item: BlockItem) -> Wait:
+        """Keep the block while it is searched for devices, and fetch no further blocks meanwhile."""
+        self.unleased.awaited_ms = self.effects.now + KEPT_MS
+        if item.last_resorts:
+            item.stop_search(self._searches)
+        return Wait.ADMISSION
 
     def _free_block(self, item: BlockItem, verb: AllocateBlock) -> Vacancy | None:
         if (exactly := claimed_by(verb)) is not None and self._rules.is_free_block(exactly):
@@ -89,9 +105,29 @@ class BlockFinder(BaseFinder):
             item.sources.add_held_back()
             item.candidates = None
             return self.find(item, verb)
+        if claimed_by(verb) is None and self._asks_for_any(item, verb):
+            return Wait.SPACE
         where = item.sources.text()
         text = f"no free block of /{verb.prefix_len} in {where}, here or on a host that can be reached"
         exactly = claimed_by(verb)
         owners = self.possession.ring.owners(*exactly) if exactly is not None else ()
         step = next(filter(None, (about_absent_owner(self, owner) for owner in owners)), "")
         raise NoSpaceError(f"{text}. {step}" if step else text)
+
+    def _asks_for_any(self, item: BlockItem, verb: AllocateBlock) -> bool:
+        """Ask all owners for any free block. Returns False once they all have refused."""
+        if item.last_resorts is None:
+            item.last_resorts = []
+            for source in reversed(item.sources.current):
+                whole = source.subnet.range
+                size = 1 << (source.subnet.bits - verb.prefix_len)
+                pieces = difference([whole], self._spared(verb, size))
+                item.last_resorts += [(piece, size) for piece in pieces if self.pools.available(whole, piece)]
+        while item.last_resorts:
+            if item.waiter is None:
+                item.waiter = self._searches.add_block_waiter(*item.last_resorts[-1])
+            if self._searches.open_donors(item.waiter):
+                return True
+            item.stop_search(self._searches)
+            item.last_resorts.pop()
+        return False
