@@ -129,6 +129,7 @@ def _add_documents(share: Path) -> None:
 def _add_manual(target: Path) -> None:
     """Copy the manual as it lies in a checkout, and uncompressed, so that its links and the paths in messages work."""
     shutil.copytree(ROOT / "docs", target / "docs", ignore=shutil.ignore_patterns("tools", "__pycache__", ".*"))
+    run(sys.executable, ROOT / "docs/tools/references.py", target / "docs")
     for name in BESIDE_THE_MANUAL:
         shutil.copy(ROOT / name, target)
 

@@ -82,9 +82,9 @@ class MapDict(TypedDict):
 class ChangeDict(TypedDict):
     name: str
     before: dict[str, Any] | None
-    """The documents of the file, as JSON."""
+    """The tables of the address plan, as in its file."""
     after: dict[str, Any] | None
-    """The documents of the file, as JSON."""
+    """The tables of the address plan, as in its file."""
 
 
 class ChangesDict(TypedDict):
@@ -522,7 +522,7 @@ class PeersDict(TypedDict):
 
 class PlanDict(TypedDict):
     plan: dict[str, Any]
-    """The documents of the file, as JSON."""
+    """The tables of the address plan, as in its file."""
     version: str
 
 
@@ -696,7 +696,7 @@ class ExplanationDict(TypedDict):
     descriptions: dict[str, str]
     """Those of its machine, group and pool, by keys such as `pool web`."""
     used_by: NotRequired[str]
-    """What has the address without a lease."""
+    """The group, host, device or route that has it without a lease."""
     range_state: NotRequired[Literal["draining", "retired"]]
     """Only for a range that the cluster is leaving."""
     name: NotRequired[str]
@@ -722,7 +722,9 @@ class GuestDict(TypedDict):
 class TargetDict(TypedDict):
     peer: str
     last_heard_s: int | None
+    """null if the host can be reached."""
     leases: int | None
+    """null if nobody has a copy of them."""
 
 
 class RemovalDict(TypedDict):
@@ -818,7 +820,7 @@ class EventsDict(TypedDict):
     events: list[EventDict]
     """Oldest first."""
     started: str
-    """When the daemon started. Numbers begin anew then."""
+    """When the daemon started. Numbers begin with 1 then."""
     run: str
     """Differs after each start, also within one second."""
 

@@ -10,7 +10,10 @@ from pathlib import Path
 
 import cli_page
 import pytest
+import references
 
+import ringipam
+from ringipam.api.request import OPERATIONS
 from ringipam.cli import build_parser
 
 ROOT = Path(__file__).parents[1]
@@ -24,7 +27,7 @@ def test_the_reference_of_the_command_line_is_current() -> None:
 
 def test_the_reference_has_every_option_that_the_help_of_a_command_shows(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "1000")  # no option is broken at a hyphen
-    sections = dict(re.findall(r"^### (.*)\n((?:(?!#).*\n)*)", cli_page.current(), re.MULTILINE))
+    sections = _sections(cli_page.current())
     commands = list(cli_page._commands(build_parser()))
 
     assert {"ringipam launch", "ringipam conflicts", "ringipam conflicts resolve"} <= {one.prog for one in commands}
@@ -36,6 +39,34 @@ def test_the_reference_has_every_option_that_the_help_of_a_command_shows(monkeyp
 
 def _options(text: str) -> set[str]:
     return set(re.findall(r"--[a-z][\w-]*", text))
+
+
+def _sections(page: str) -> dict[str, str]:
+    return dict(re.findall(r"^### (.*)\n((?:(?!##).*\n)*)", page, re.MULTILINE))
+
+
+def test_the_http_reference_has_every_request_with_its_notes_and_errors() -> None:
+    page = references.filled("http-reference")
+    sections = _sections(page)
+    routes = {f"`{operation.method} {path}`" for operation in OPERATIONS for path in operation.paths}
+
+    assert {"`POST /v1/leases`", "`GET /v1/events`"} <= routes <= sections.keys()
+    assert "raises `in_use` (409) if another holder" in sections["`PUT /v1/leases/{id}/{address}/{len}`"]
+    assert "RINGIPAM_FAILED_ADD" in sections["`POST /v1/cni`"]
+    assert "null if the host can be reached" in sections["Target"]
+    assert set(re.findall(r"\]\(#(\w+)\)", page)) <= {name.lower() for name in sections}
+    assert "`make docs` fills" not in page
+
+
+def test_the_python_reference_has_every_public_name_and_method() -> None:
+    sections = _sections(references.filled("python"))
+    methods = [f"Client.{operation.name}" for operation in OPERATIONS if operation.has_method]
+
+    assert [name for name in (*ringipam.__all__, *methods, "LeaseDict") if f"`{name}`" not in sections] == []
+    assert "    id: str,\n" in sections["`Client.allocate`"]
+    assert ">>> lease = host.allocate(" in sections["`Client.allocate`"]
+    assert "- `iprange`: The address ranges" in sections["`Config`"]
+    assert "- `prefix_len: int`: The prefix length" in sections["`Lease`"]
 
 
 def test_the_pages_that_the_product_names_exist() -> None:

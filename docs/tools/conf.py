@@ -17,7 +17,7 @@ TITLES = {f"docs/{page}": title for title, page in ENTRY.findall((HERE.parent / 
 FROM_OUTSIDE = re.compile(r"""(?:<link [^>]*href=|<\w+ [^>]*src=|url\(|@import )["']?(?:https?:)?//[^"')]*""")
 
 project = "ringipam"
-extensions = ["myst_parser", "sphinx.ext.autodoc"]
+extensions = ["myst_parser"]
 root_doc = "docs/index"
 include_patterns = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/**.md"]
 exclude_patterns = [".*", "build", "dist", "tests"]  # only so that they are not searched
@@ -25,10 +25,6 @@ exclude_patterns = [".*", "build", "dist", "tests"]  # only so that they are not
 myst_heading_anchors = 4
 smartquotes = False  # they would turn `--off` into a dash
 highlight_language = "none"
-default_role = "literal"  # docstrings write code in single backticks
-autodoc_member_order = "bysource"
-toc_object_entries_show_parents = "hide"
-maximum_signature_line_length = 100
 
 html_theme = "furo"
 html_title = "ringipam"
@@ -50,14 +46,14 @@ def navigation(index: str) -> str:
 
 
 def _complete(app: Sphinx, page: str, source: list[str]) -> None:
+    import references
+
+    if (name := page.removeprefix("docs/")) in references.RENDERERS:
+        source[0] = references.filled(name)
     if page in TITLES:  # the search then finds a page by the task that the navigation names
         source[0] = re.sub(r"\A# .*", f"# {TITLES[page]}", source[0])
     if page == root_doc:
         source[0] += navigation(source[0])
-    elif page == "docs/http-reference":
-        import http_page
-
-        source[0] += http_page.render(http_page.document())
 
 
 def _copy_pictures(app: Sphinx, error: Exception | None) -> None:

@@ -33,7 +33,8 @@ def document() -> Schema:
     return openapi.document(api.routes, release())
 
 
-def render(found: Schema) -> str:
+def render() -> str:
+    found = document()
     blocks = ["## Authentication", found["components"]["securitySchemes"]["token"]["description"]]
     for title, own in (("Requests", True), ("Weave Net's paths", False)):
         blocks.append(f"## {title}")
@@ -43,12 +44,13 @@ def render(found: Schema) -> str:
                     blocks += [f"### `{method.upper()} {path}`", *_operation(operation)]
     blocks.append("## Objects")
     for name, schema in sorted(found["components"]["schemas"].items()):
-        blocks += [f"(object-{name.lower()})=\n### {name}", schema.get("description", ""), _table(_fields(schema))]
+        blocks += [f"### {name}", schema.get("description", ""), _table(_fields(schema))]
     return "".join(f"\n{block}\n" for block in blocks if block)
 
 
 def _operation(operation: Schema) -> Iterator[str]:
     yield f"{operation['summary']} Permission: `{operation['x-permission']}`."
+    yield operation.get("description", "")
     if operation.get("x-once"):
         yield "Do not [repeat it](http.md#repeating-a-request) blindly after a lost answer."
     rows = [_row(one["name"], one["schema"], one["required"], one["in"]) for one in operation["parameters"]]
@@ -86,7 +88,7 @@ def _row(name: str, schema: Schema, required: bool, place: str) -> str:
 def _type(schema: Any) -> str:
     if "$ref" in schema:
         name = schema["$ref"].rpartition("/")[2]
-        return f"[{name}](#object-{name.lower()})"
+        return f"[{name}](#{name.lower()})"
     if "anyOf" in schema:
         return " or ".join(map(_type, schema["anyOf"]))
     if "enum" in schema:

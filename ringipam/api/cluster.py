@@ -1,4 +1,4 @@
-"""The requests about the members, ranges and address plan of the cluster, and their reports (docs/http.md)."""
+"""The requests about the members, ranges and address plan of the cluster, and their reports."""
 
 from typing import Annotated, Self
 
@@ -16,12 +16,15 @@ FORMING_MS = 15_000
 """How long a change waits for the first ring. Clients wait longer than that for any answer."""
 
 DropLeases = Annotated[bool, Outer("Release all leases of this host, as their containers are gone.")]
-Documents = Annotated[Json, about("The documents of the file, as JSON.")]
+Documents = Annotated[Json, about("The tables of the address plan, as in its file.")]
 
 
 @served("POST /v1/prime", "prime", "allocate")
 class Prime(Request[None], frozen=True):
-    """Form the ring now if there is none, and wait for it."""
+    """Form the ring now if there is none, and wait for it.
+
+    It raises NotReadyError if no ring forms in time.
+    """
 
     timeout_ms: Timeout
 
@@ -66,8 +69,8 @@ class HeirsReport(Report):
 class Leave(Request[HeirsReport], frozen=True):
     """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
 
-    If it takes longer, it raises RequestTimeoutError, which names the missing hosts, and continues by itself, even
-    after a restart.
+    It raises RequestError with the reason if the host cannot leave. If it takes longer, it raises RequestTimeoutError,
+    which names the missing hosts, and continues by itself, even after a restart.
     """
 
     timeout_ms: Timeout
@@ -76,8 +79,8 @@ class Leave(Request[HeirsReport], frozen=True):
 
 class TargetReport(Report):
     peer: str
-    last_heard_s: int | None
-    leases: int | None
+    last_heard_s: Annotated[int | None, about("null if the host can be reached.")]
+    leases: Annotated[int | None, about("null if nobody has a copy of them.")]
 
 
 class RemovalReport(Report):
@@ -103,7 +106,11 @@ class RemovalReport(Report):
 
 @served("DELETE /v1/peers/{peer}", "remove", "admin", once=True, method=False)
 class RemovePeers(Request[RemovalReport], frozen=True):
-    """Remove hosts that are switched off for good, and take over their addresses. Separate names with commas."""
+    """Remove hosts that are switched off for good, and take over their addresses. Separate names with commas.
+
+    It raises RequestError without `off` or if a host is alive, and RequestTimeoutError with the members that did not
+    answer.
+    """
 
     peers: Annotated[tuple[str, ...], Outer(check=lambda names: tuple(names.split(",")), type=str, name="peer")]
     timeout_ms: Timeout
@@ -114,16 +121,19 @@ class RemovePeers(Request[RemovalReport], frozen=True):
 
 class RejoinReport(Report):
     from_: str = field(name="from")
-    to: str | None
+    to: Annotated[str | None, about("null for a dry run.")]
     leases: list[LeaseReport]
     becomes: str
-    next: str
+    next: Annotated[str, about("The command that removes the old peer. Empty if it must not, or need not, be removed.")]
     once: Annotated[str, about("What must hold before `next` is run, or right now if `next` is empty.")]
 
 
 @served("POST /v1/rejoin", "rejoin", "admin", once=True)
 class Rejoin(Request[RejoinReport], frozen=True):
-    """Make a host that is fenced, or belongs to another ring, a new peer. Returns what becomes of its leases."""
+    """Make a host that is fenced, or belongs to another ring, a new peer. Returns what becomes of its leases.
+
+    It raises RequestError if the host has no reason to rejoin.
+    """
 
     dry_run: DryRun = False
     drop_leases: DropLeases = False
@@ -138,7 +148,8 @@ class AddedReport(Report):
 class AddRange(Request[AddedReport], frozen=True):
     """Add a range to the cluster. It can be retired, but never replaced. Returns `added` and all `ranges`.
 
-    If members do not agree it adds nothing, and raises RequestTimeoutError, which names them.
+    It raises RequestError if the range overlaps another range. If members do not agree it adds nothing, and raises
+    RequestTimeoutError, which names them.
     """
 
     range: Annotated[Cidr, Outer("As a CIDR.", parse_range, str, parameter="new", also=Network)]
@@ -157,7 +168,10 @@ class ResolvedReport(Report):
 
 @served("POST /v1/conflicts/resolve", "resolve", "admin", once=True)
 class Resolve(Request[ResolvedReport], frozen=True):
-    """Resolve a conflict, once only the owner uses these addresses. With `take`, this host gets its leased ones."""
+    """Resolve a conflict, once only the owner uses these addresses. With `take`, this host gets its leased ones.
+
+    It raises NotFoundError if there is no conflict.
+    """
 
     start: int
     end: int
@@ -203,7 +217,7 @@ class ChangesReport(Report):
 class Apply(Request[ChangesReport], frozen=True):
     """Replace the address plan. Returns the `changes`, and the `version` of the new plan.
 
-    With `based_on`, nothing is changed unless that is the current version.
+    It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version.
     """
 
     plan: Annotated[Plan, Outer("As `GET /v1/plan` shows it.", read_plan, Json)]

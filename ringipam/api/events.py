@@ -16,13 +16,13 @@ class EventReport(Report):
 
 class EventsReport(Report):
     events: Annotated[list[EventReport], about("Oldest first.")]
-    started: Annotated[Time, about("When the daemon started. Numbers begin anew then.")]
+    started: Annotated[Time, about("When the daemon started. Numbers begin with 1 then.")]
     run: Annotated[str, about("Differs after each start, also within one second.")]
 
 
 @served("GET /v1/events", "events", "read", daemon=True)
 class ShowEvents(Request[EventsReport], frozen=True):
-    """Show the latest lines of the daemon's log."""
+    """Show the last 500 lines of the daemon's log, with the changes of the cluster."""
 
     after: Annotated[int, Outer("Only those with a greater number.")] = 0
 

@@ -309,7 +309,7 @@ class Interface(AsyncMethods, ABC):
     async def remove_peers(
         self, *peers: str, off: bool = False, force: bool = False, dry_run: bool = False, timeout: float = USUAL_TIMEOUT
     ) -> results.RemovalDict:
-        """Remove peers and take over their addresses. Returns `removed`, `taken`, `without` and `also` (docs/http.md).
+        """Remove peers and take over their addresses. Returns `removed`, `taken`, `without`  and `also`.
 
         `off` confirms that their machines are switched off or destroyed for good. Without it nothing is changed. If
         members do not answer it removes nothing, and raises RequestTimeoutError, which names them.

@@ -33,6 +33,13 @@ HOLDER = "The holder of the lease. The same id and subnet get the same lease."
 NewHolder = Annotated[str, Outer(HOLDER, check_new_holder, name="id")]
 Age = Annotated[float, Meta(ge=0, le=OLDER_THAN_S_MAX)]
 Unreachable = Annotated[list[str], about("Hosts whose leases are missing, as they cannot be reached.")]
+Unreached = Annotated[
+    list[str],
+    about(
+        "Hosts whose DHCP server does not know the address yet, as they cannot be reached."
+        " The old peer of a host that has lost data appears as `NAME.UID`."
+    ),
+]
 
 
 # ── answers ───────────────────────────────────────────────────────────────────────────────────────
@@ -46,14 +53,11 @@ class LeaseReport(Report):
     address: str
     prefix_len: int
     subnet: str
-    class_: str = field(name="class")
+    class_: Annotated[str, about("Such as `container`, or `static` for a claimed address.")] = field(name="class")
     host: str
     since: Time
     labels: dict[str, str]
-    unreached: (
-        Annotated[list[str], about("Hosts whose DHCP server does not know the address yet, as they cannot be reached.")]
-        | UnsetType
-    ) = UNSET
+    unreached: Unreached | UnsetType = UNSET
 
     @classmethod
     def of(cls, lease: Lease) -> Self:
@@ -68,10 +72,12 @@ class CopyReport(Report):
 
 
 class LeasesReport(Report):
+    """Only a list with `cluster` says where it may be out of date or incomplete."""
+
     leases: list[LeaseReport]
     unreachable: Unreachable | UnsetType = UNSET
     copied: list[CopyReport] | UnsetType = UNSET
-    incomplete: list[str] | UnsetType = UNSET
+    incomplete: Annotated[list[str], about("Hosts that are fenced as they have lost data, if any.")] | UnsetType = UNSET
 
 
 class Leased(Struct, frozen=True, gc=False):
@@ -165,7 +171,7 @@ class FormerAddress(NamedTuple):
 class Allocate(Request[Leased], frozen=True):
     """Allocate an address, or a whole block. It is stored before the answer.
 
-    Without a subnet or pool, it comes from the node's default subnets. A block is an `AllocateBlock` for the core.
+    Without a subnet or pool, it comes from the node's default subnets.
     """
 
     id: str
@@ -245,7 +251,10 @@ class AllocateBlock(Request[Leased], frozen=True):
 
 @served("PUT /v1/leases/{id}/{address}/{len}", "claim", "allocate", method=False)
 class ClaimAddress(Request[Leased], frozen=True):
-    """Claim exactly this address for `id`."""
+    """Claim exactly this address for `id`.
+
+    It raises InUseError if another holder has the address.
+    """
 
     id: str
     address: int
@@ -326,7 +335,10 @@ class AllocateEachFamily(Request[AllLeased], frozen=True):
 # Only once, as the address may have a new holder by then (safety.md S22).
 @served("DELETE /v1/leases/{id} /v1/leases/{id}/{address}", "release", "allocate", once=True, method=False)
 class Release(Request[LeaseList], frozen=True):
-    """Release all leases of a holder on this host, or that of one address, or exactly one lease."""
+    """Release all leases of a holder on this host, or that of one address, or exactly one lease.
+
+    It raises NotFoundError if there is no such lease.
+    """
 
     id: Annotated[str, Outer(HOLDER, check_former_holder)]
     address: Annotated[int | None, Outer(check=parse_listed, type=str, also=Address)] = None
@@ -349,7 +361,7 @@ class Release(Request[LeaseList], frozen=True):
 
 @served("POST /v1/reconcile", "reconcile", "allocate", once=True, method=False)
 class Reconcile(Request[LeaseList], frozen=True):
-    """Release the leases of this host whose containers are gone."""
+    """Release the leases of this host whose containers are gone, and return them."""
 
     live: Annotated[frozenset[str], Outer("The ids of all running containers. May be empty.", check_ids, list[str])]
     older_than_ms: Annotated[

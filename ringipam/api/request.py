@@ -2,7 +2,7 @@
 
 A request is one struct, a subclass of `Request[ITS ANSWER]`. Its handler in the core receives that very object. With
 `@served`, users can send it too: it gets a route, a place in the OpenAPI document, a metric, and a method of `Node`,
-`Client` and `AsyncClient`. Its docstring is that of the method, and the first line is the summary of the route.
+`Client` and `AsyncClient`. Its docstring is that of the method and of the route, whose summary is the first line.
 `make types` declares the method and its result for editors.
 
     @served("POST /v1/addresses/{address}/note", "note", "allocate")

@@ -16,11 +16,15 @@ class AsyncMethods:
     async def add_machine(self, machine: str, mac: str, description: str | None = None) -> None:
         """Add a machine, or change the MAC address of its first interface. Its addresses stay.
 
+        It raises InUseError if the MAC address belongs to another machine.
+
         :param mac: A MAC address, such as 02:00:5e:10:00:01.
         :param description: A note for people. Without it, the machine keeps the one that it has."""
 
     async def add_names(self, set_: str, pattern: str, pool: str, timeout: float = 30.0) -> results.NameSetDict:
         """Give the addresses of a pool the names of a pattern. All members must answer. It may be repeated.
+
+        It raises NotReadyError if a member does not answer.
 
         :param set_: The name of the set.
         :param pattern: Such as `web-[0-9]{3}`: characters, classes and fixed counts.
@@ -30,7 +34,8 @@ class AsyncMethods:
     async def add_range(self, new: str | Network, timeout: float = 30.0) -> results.AddedDict:
         """Add a range to the cluster. It can be retired, but never replaced. Returns `added` and all `ranges`.
 
-        If members do not agree it adds nothing, and raises RequestTimeoutError, which names them.
+        It raises RequestError if the range overlaps another range. If members do not agree it adds nothing, and raises
+        RequestTimeoutError, which names them.
 
         :param new: As a CIDR.
         :param timeout: Maximum wait in seconds."""
@@ -57,7 +62,7 @@ class AsyncMethods:
     async def apply(self, plan: dict[str, Any], based_on: str = "", dry_run: bool = False) -> results.ChangesDict:
         """Replace the address plan. Returns the `changes`, and the `version` of the new plan.
 
-        With `based_on`, nothing is changed unless that is the current version.
+        It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version.
 
         :param plan: As `GET /v1/plan` shows it.
         :param based_on: The `version` of the plan that you have seen. If it is outdated, nothing is changed.
@@ -76,6 +81,8 @@ class AsyncMethods:
         self, name: str, id: str, labels: dict[str, str] = {}, timeout: float = 30.0
     ) -> results.LeasedNameDict:
         """Lease exactly this name with its address, from the set that has the name.
+
+        It raises InUseError if another id has the name.
 
         :param name: Such as `web-042`.
         :param id: The holder of the lease. The same id and subnet get the same lease.
@@ -139,6 +146,8 @@ class AsyncMethods:
     async def forget_kept(self, service: str) -> results.KeptDict:
         """Stop keeping the addresses of a pod, and return them. No lease ends; the pod's next start gets new addresses.
 
+        It raises NotFoundError if no address is kept for the pod.
+
         :param service: `NAMESPACE/NAME` of the pod, or the name of the container."""
 
     async def groups(self) -> results.GroupsDict:
@@ -182,6 +191,8 @@ class AsyncMethods:
     ) -> results.LeasedNameDict:
         """Lease a name of a set with its address. The same id gets the same name. `release` ends the lease.
 
+        It raises InUseError if another id has the name, and NoSpaceError if no name is free.
+
         :param set_: The name of the set.
         :param id: The holder of the lease. The same id and subnet get the same lease.
         :param name: Exactly this name.
@@ -198,8 +209,8 @@ class AsyncMethods:
     async def leave(self, drop_leases: bool = False, timeout: float = 30.0) -> results.HeirsDict:
         """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
 
-        If it takes longer, it raises RequestTimeoutError, which names the missing hosts, and continues by itself, even
-        after a restart.
+        It raises RequestError with the reason if the host cannot leave. If it takes longer, it raises
+        RequestTimeoutError, which names the missing hosts, and continues by itself, even after a restart.
 
         :param drop_leases: Release all leases of this host, as their containers are gone.
         :param timeout: Maximum wait in seconds."""
@@ -214,7 +225,8 @@ class AsyncMethods:
     ) -> Addressed:
         """Allocate an address for the first interface of a machine, or for another one with `mac`.
 
-        All DHCP servers that can be reached offer it before this returns. `unreached` names the others.
+        All DHCP servers that can be reached offer it before this returns. `unreached` names the others. If no server
+        offers the address, it raises NotReadyError, and nothing is changed.
 
         :param pool: The name of a pool of the address plan.
         :param mac: Another interface than the first one. It need not be known.
@@ -247,19 +259,27 @@ class AsyncMethods:
     async def prime(self, timeout: float = 30.0) -> None:
         """Form the ring now if there is none, and wait for it.
 
+        It raises NotReadyError if no ring forms in time.
+
         :param timeout: Maximum wait in seconds."""
 
     async def rejoin(self, dry_run: bool = False, drop_leases: bool = False) -> results.RejoinDict:
         """Make a host that is fenced, or belongs to another ring, a new peer. Returns what becomes of its leases.
 
+        It raises RequestError if the host has no reason to rejoin.
+
         :param dry_run: Change nothing, only show what would be done.
         :param drop_leases: Release all leases of this host, as their containers are gone."""
 
     async def remove_machine(self, machine: str) -> None:
-        """Release the addresses of a machine, and forget it. Switch it off first."""
+        """Release the addresses of a machine, and forget it. Switch it off first.
+
+        It raises NotReadyError if a host with a DHCP server cannot be reached."""
 
     async def remove_names(self, set_: str, timeout: float = 30.0) -> results.NameSetDict:
         """Remove a set of which no name is held, and return it. All members must answer.
+
+        It raises InUseError while a name of the set is held.
 
         :param set_: The name of the set.
         :param timeout: Maximum wait in seconds."""
@@ -278,6 +298,8 @@ class AsyncMethods:
     ) -> results.ResolvedDict:
         """Resolve a conflict, once only the owner uses these addresses. With `take`, this host gets its leased ones.
 
+        It raises NotFoundError if there is no conflict.
+
         :param first: The first address, or a CIDR.
         :param last: The last address. Default: the first.
         :param take: Make this host the owner of those that it leases."""
@@ -291,7 +313,8 @@ class AsyncMethods:
         """Stop issuing and routing a range, so that another network can have its addresses.
 
         It raises InUseError while a lease, pool, group or set of names lies there, and NotReadyError unless every
-        member confirms. The addresses are free only once it has succeeded. It can be repeated.
+        member confirms. That error names the hosts in `unconfirmed`. The addresses are free only once it has succeeded.
+        It can be repeated.
 
         :param range: One of the cluster's ranges, as a CIDR."""
 
@@ -335,7 +358,10 @@ class AsyncMethods:
         :param machines: Their names."""
 
     async def usage(self) -> results.UsageDict:
-        """Return how full the ranges and pools are, as in `ringipam usage --json`."""
+        """Return how full the ranges and pools are, as in `ringipam usage --json`.
+
+        It asks all hosts, and waits up to 1.5 s. To poll every host regularly, use `/metrics`, which asks no other
+        host."""
 
     async def use(self, address: str | Address, on: bool = True) -> None:
         """Mark a spare address as used, although no socket of this host uses it. `on=False` removes the mark."""
@@ -536,7 +562,7 @@ class BlockingMethods:
     def remove_peers(
         self, *peers: str, off: bool = False, force: bool = False, dry_run: bool = False, timeout: float = 30.0
     ) -> results.RemovalDict:
-        """Remove peers and take over their addresses. Returns `removed`, `taken`, `without` and `also` (docs/http.md).
+        """Remove peers and take over their addresses. Returns `removed`, `taken`, `without` and `also`.
 
         `off` confirms that their machines are switched off or destroyed for good. Without it nothing is changed. If
         members do not answer it removes nothing, and raises RequestTimeoutError, which names them."""
@@ -560,11 +586,15 @@ class BlockingMethods:
     def add_machine(self, machine: str, mac: str, description: str | None = None) -> None:
         """Add a machine, or change the MAC address of its first interface. Its addresses stay.
 
+        It raises InUseError if the MAC address belongs to another machine.
+
         :param mac: A MAC address, such as 02:00:5e:10:00:01.
         :param description: A note for people. Without it, the machine keeps the one that it has."""
 
     def add_names(self, set_: str, pattern: str, pool: str, timeout: float = 30.0) -> results.NameSetDict:
         """Give the addresses of a pool the names of a pattern. All members must answer. It may be repeated.
+
+        It raises NotReadyError if a member does not answer.
 
         :param set_: The name of the set.
         :param pattern: Such as `web-[0-9]{3}`: characters, classes and fixed counts.
@@ -574,7 +604,8 @@ class BlockingMethods:
     def add_range(self, new: str | Network, timeout: float = 30.0) -> results.AddedDict:
         """Add a range to the cluster. It can be retired, but never replaced. Returns `added` and all `ranges`.
 
-        If members do not agree it adds nothing, and raises RequestTimeoutError, which names them.
+        It raises RequestError if the range overlaps another range. If members do not agree it adds nothing, and raises
+        RequestTimeoutError, which names them.
 
         :param new: As a CIDR.
         :param timeout: Maximum wait in seconds."""
@@ -601,7 +632,7 @@ class BlockingMethods:
     def apply(self, plan: dict[str, Any], based_on: str = "", dry_run: bool = False) -> results.ChangesDict:
         """Replace the address plan. Returns the `changes`, and the `version` of the new plan.
 
-        With `based_on`, nothing is changed unless that is the current version.
+        It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version.
 
         :param plan: As `GET /v1/plan` shows it.
         :param based_on: The `version` of the plan that you have seen. If it is outdated, nothing is changed.
@@ -620,6 +651,8 @@ class BlockingMethods:
         self, name: str, id: str, labels: dict[str, str] = {}, timeout: float = 30.0
     ) -> results.LeasedNameDict:
         """Lease exactly this name with its address, from the set that has the name.
+
+        It raises InUseError if another id has the name.
 
         :param name: Such as `web-042`.
         :param id: The holder of the lease. The same id and subnet get the same lease.
@@ -683,6 +716,8 @@ class BlockingMethods:
     def forget_kept(self, service: str) -> results.KeptDict:
         """Stop keeping the addresses of a pod, and return them. No lease ends; the pod's next start gets new addresses.
 
+        It raises NotFoundError if no address is kept for the pod.
+
         :param service: `NAMESPACE/NAME` of the pod, or the name of the container."""
 
     def groups(self) -> results.GroupsDict:
@@ -726,6 +761,8 @@ class BlockingMethods:
     ) -> results.LeasedNameDict:
         """Lease a name of a set with its address. The same id gets the same name. `release` ends the lease.
 
+        It raises InUseError if another id has the name, and NoSpaceError if no name is free.
+
         :param set_: The name of the set.
         :param id: The holder of the lease. The same id and subnet get the same lease.
         :param name: Exactly this name.
@@ -742,8 +779,8 @@ class BlockingMethods:
     def leave(self, drop_leases: bool = False, timeout: float = 30.0) -> results.HeirsDict:
         """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
 
-        If it takes longer, it raises RequestTimeoutError, which names the missing hosts, and continues by itself, even
-        after a restart.
+        It raises RequestError with the reason if the host cannot leave. If it takes longer, it raises
+        RequestTimeoutError, which names the missing hosts, and continues by itself, even after a restart.
 
         :param drop_leases: Release all leases of this host, as their containers are gone.
         :param timeout: Maximum wait in seconds."""
@@ -756,7 +793,8 @@ class BlockingMethods:
     def machine_address(self, machine: str, pool: str, mac: str | None = None, timeout: float = 30.0) -> Addressed:
         """Allocate an address for the first interface of a machine, or for another one with `mac`.
 
-        All DHCP servers that can be reached offer it before this returns. `unreached` names the others.
+        All DHCP servers that can be reached offer it before this returns. `unreached` names the others. If no server
+        offers the address, it raises NotReadyError, and nothing is changed.
 
         :param pool: The name of a pool of the address plan.
         :param mac: Another interface than the first one. It need not be known.
@@ -789,19 +827,27 @@ class BlockingMethods:
     def prime(self, timeout: float = 30.0) -> None:
         """Form the ring now if there is none, and wait for it.
 
+        It raises NotReadyError if no ring forms in time.
+
         :param timeout: Maximum wait in seconds."""
 
     def rejoin(self, dry_run: bool = False, drop_leases: bool = False) -> results.RejoinDict:
         """Make a host that is fenced, or belongs to another ring, a new peer. Returns what becomes of its leases.
 
+        It raises RequestError if the host has no reason to rejoin.
+
         :param dry_run: Change nothing, only show what would be done.
         :param drop_leases: Release all leases of this host, as their containers are gone."""
 
     def remove_machine(self, machine: str) -> None:
-        """Release the addresses of a machine, and forget it. Switch it off first."""
+        """Release the addresses of a machine, and forget it. Switch it off first.
+
+        It raises NotReadyError if a host with a DHCP server cannot be reached."""
 
     def remove_names(self, set_: str, timeout: float = 30.0) -> results.NameSetDict:
         """Remove a set of which no name is held, and return it. All members must answer.
+
+        It raises InUseError while a name of the set is held.
 
         :param set_: The name of the set.
         :param timeout: Maximum wait in seconds."""
@@ -820,6 +866,8 @@ class BlockingMethods:
     ) -> results.ResolvedDict:
         """Resolve a conflict, once only the owner uses these addresses. With `take`, this host gets its leased ones.
 
+        It raises NotFoundError if there is no conflict.
+
         :param first: The first address, or a CIDR.
         :param last: The last address. Default: the first.
         :param take: Make this host the owner of those that it leases."""
@@ -833,7 +881,8 @@ class BlockingMethods:
         """Stop issuing and routing a range, so that another network can have its addresses.
 
         It raises InUseError while a lease, pool, group or set of names lies there, and NotReadyError unless every
-        member confirms. The addresses are free only once it has succeeded. It can be repeated.
+        member confirms. That error names the hosts in `unconfirmed`. The addresses are free only once it has succeeded.
+        It can be repeated.
 
         :param range: One of the cluster's ranges, as a CIDR."""
 
@@ -877,7 +926,10 @@ class BlockingMethods:
         :param machines: Their names."""
 
     def usage(self) -> results.UsageDict:
-        """Return how full the ranges and pools are, as in `ringipam usage --json`."""
+        """Return how full the ranges and pools are, as in `ringipam usage --json`.
+
+        It asks all hosts, and waits up to 1.5 s. To poll every host regularly, use `/metrics`, which asks no other
+        host."""
 
     def use(self, address: str | Address, on: bool = True) -> None:
         """Mark a spare address as used, although no socket of this host uses it. `on=False` removes the mark."""

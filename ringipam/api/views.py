@@ -1,4 +1,4 @@
-"""The requests that show a node, and their reports (docs/http.md)."""
+"""The requests that show a node, and their reports."""
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime
@@ -197,7 +197,7 @@ class ExplanationReport(Report):
     missing: Annotated[list[str], about("Hosts that did not answer.")]
     waits_for: Annotated[list[str], about("A lease is ending, and these hosts have not confirmed that yet.")]
     descriptions: Annotated[dict[str, str], about("Those of its machine, group and pool, by keys such as `pool web`.")]
-    used_by: Annotated[str, about("What has the address without a lease.")] | UnsetType = UNSET
+    used_by: Annotated[str, about("The group, host, device or route that has it without a lease.")] | UnsetType = UNSET
     range_state: RangeState = UNSET
     name: Annotated[str, about("The name that is leased with the address.")] | UnsetType = UNSET
 
@@ -266,7 +266,10 @@ class UsageReport(Report):
 
 @served("GET /v1/usage", "usage", "read")
 class ShowUsage(Request[UsageReport], frozen=True):
-    """Return how full the ranges and pools are, as in `ringipam usage --json`."""
+    """Return how full the ranges and pools are, as in `ringipam usage --json`.
+
+    It asks all hosts, and waits up to 1.5 s. To poll every host regularly, use `/metrics`, which asks no other host.
+    """
 
     is_local: bool = False
     """Ask nobody, and list only this host. For metrics, which are scraped on all hosts and at all times."""

@@ -1,4 +1,4 @@
-"""Answers `status`, `ring`, `peers` and `conflicts`, with the JSON of docs/http.md."""
+"""Answers `status`, `ring`, `peers` and `conflicts`, with the JSON of docs/http-reference.md."""
 
 from __future__ import annotations
 

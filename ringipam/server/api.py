@@ -124,7 +124,10 @@ class Api:
         def get(path: str, name: str, about: str, respond: Respond, answers: dict[int, type | str]) -> Route:
             return Route("GET", path, name, about, respond, v1.refusal, answers, "read")
 
-        ready = "Whether an allocation would succeed now."
+        ready = (
+            "Whether an allocation would succeed now. It answers within 2 s."
+            " On a host without a ring it starts to form one, except for a read token."
+        )
         return (
             get("/healthz", "health", "The process is running.", _alive, {200: "text/plain"}),
             get("/readyz", "health", ready, _ready, {200: ReadyReport, 503: ReadyReport}),

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 from msgspec import UNSET, Meta, UnsetType, json
 
+from ringipam import errors
 from ringipam.api.leases import AllLeased, Leased, LeaseList, LeaseReport, LeasesReport
 from ringipam.api.request import Report, about, in_path
 from ringipam.server.routes import Route
@@ -108,6 +109,8 @@ def _operation(route: Route) -> Schema:
         **({"security": []} if route.permission == "public" else {}),
         **({"x-once": True} if route.once else {}),
     }
+    if description := _for_http(route.description):
+        operation["description"] = description
     if route.raw:
         operation["requestBody"] = {"required": True, "content": {"application/octet-stream": {}}}
     elif route.method in ("GET", "DELETE"):
@@ -118,6 +121,17 @@ def _operation(route: Route) -> Schema:
         if route.method == "PUT" and "timeout_s" in others:  # all fields can be in the query, but clients use this one
             operation["parameters"].append(_parameter("timeout_s", "query", others["timeout_s"], required=False))
     return operation
+
+
+def _for_http(docstring: str) -> str:
+    """Return the paragraphs of a docstring, with the code and status of each error in place of its class."""
+
+    def code_and_status(name: re.Match[str]) -> str:
+        code = getattr(errors, name[0]).code
+        return f"`{code}` ({STATUS_OF_ERROR[code].value})"
+
+    paragraphs = (" ".join(paragraph.split()) for paragraph in docstring.strip().split("\n\n"))
+    return re.sub(r"\b[A-Z]\w+Error\b", code_and_status, "\n\n".join(paragraphs))
 
 
 def _inlined(schema: Any, structs: dict[str, Schema]) -> Any:

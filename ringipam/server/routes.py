@@ -58,6 +58,8 @@ class Route:
     """Whether the body and the errors have their own format."""
     once: bool = False
     """Whether a client must not repeat it after a lost answer."""
+    description: str = ""
+    """What the OpenAPI document says beside the summary."""
 
 
 class NoRouteError(Exception):

@@ -114,11 +114,21 @@ def _route(operation: Operation, path: str, show: Callable[[Any], Awaitable[obje
         request = operation.parse(asdict(_read(form, arguments)))
         return _response(request, await (show(request) if show else request.send(asker.ask)))
 
-    codes = (OK, CREATED) if name in ("allocate", "claim") else (OK,)
+    codes = (OK, CREATED) if operation.answer in (Leased, AllLeased) else (OK,)
     answers = dict.fromkeys(map(int, codes), operation.answer)
-    about = (operation.kind.__doc__ or "").partition("\n")[0]
+    summary, _, description = (operation.kind.__doc__ or "").partition("\n")
     return Route(
-        operation.method, path, name, about, respond, refusal, answers, operation.permission, form, once=operation.once
+        operation.method,
+        path,
+        name,
+        summary,
+        respond,
+        refusal,
+        answers,
+        operation.permission,
+        form,
+        once=operation.once,
+        description=description,
     )
 
 

@@ -148,6 +148,9 @@ def test_the_package_has_the_manual_with_all_that_its_pages_link_to(package: Pat
     }
     assert {".md", ".png"} <= {target.suffix for target in targets}
     assert [target for target in targets if not target.exists()] == []
+    assert "### `POST /v1/leases`" in (documents / "docs/http-reference.md").read_text()
+    assert "### `Client.allocate`" in (documents / "docs/python.md").read_text()
+    assert "### `allocate`" in (documents / "docs/cli.md").read_text()
     man_page = gzip.decompress((tmp_path / "usr/share/man/man1/ringipam.1.gz").read_bytes())
     assert b"/usr/share/doc/ringipam/docs/index.md" in man_page
     shutil.rmtree(tmp_path / "usr")

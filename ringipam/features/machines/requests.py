@@ -54,7 +54,10 @@ class ShowMachines(Request[MachinesReport], frozen=True):
 
 @served("PUT /v1/machines/{machine}", "add_machine", "admin")
 class PutMachine(Request[None], frozen=True):
-    """Add a machine, or change the MAC address of its first interface. Its addresses stay."""
+    """Add a machine, or change the MAC address of its first interface. Its addresses stay.
+
+    It raises InUseError if the MAC address belongs to another machine.
+    """
 
     name: MachineName
     mac: Annotated[str, Outer("A MAC address, such as 02:00:5e:10:00:01.", check_mac)]
@@ -82,7 +85,8 @@ def _check_pool(name: str) -> str:
 class AddressMachine(Request[Leased], frozen=True):
     """Allocate an address for the first interface of a machine, or for another one with `mac`.
 
-    All DHCP servers that can be reached offer it before this returns. `unreached` names the others.
+    All DHCP servers that can be reached offer it before this returns. `unreached` names the others. If no server
+    offers the address, it raises NotReadyError, and nothing is changed.
     """
 
     name: MachineName
@@ -111,7 +115,10 @@ class AssociateMachine(Request[None], frozen=True):
 
 @served("DELETE /v1/machines/{machine}", "remove_machine", "admin", once=True)
 class RemoveMachine(Request[None], frozen=True):
-    """Release the addresses of a machine, and forget it. Switch it off first."""
+    """Release the addresses of a machine, and forget it. Switch it off first.
+
+    It raises NotReadyError if a host with a DHCP server cannot be reached.
+    """
 
     name: MachineName
 

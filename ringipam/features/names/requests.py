@@ -125,7 +125,10 @@ async def _lease(ask: Ask, wanted: ChooseAddress) -> Answer:
 
 @served("PUT /v1/names/{set}", "add_names", "admin")
 class AddNames(Request[NameSetReport], frozen=True):
-    """Give the addresses of a pool the names of a pattern. All members must answer. It may be repeated."""
+    """Give the addresses of a pool the names of a pattern. All members must answer. It may be repeated.
+
+    It raises NotReadyError if a member does not answer.
+    """
 
     set_: SetName
     pattern: Annotated[
@@ -137,7 +140,10 @@ class AddNames(Request[NameSetReport], frozen=True):
 
 @served("DELETE /v1/names/{set}", "remove_names", "admin", once=True)
 class RemoveNames(Request[NameSetReport], frozen=True):
-    """Remove a set of which no name is held, and return it. All members must answer."""
+    """Remove a set of which no name is held, and return it. All members must answer.
+
+    It raises InUseError while a name of the set is held.
+    """
 
     set_: SetName
     timeout_ms: Timeout
@@ -145,7 +151,10 @@ class RemoveNames(Request[NameSetReport], frozen=True):
 
 @served("POST /v1/names/{set}/leases", "lease_name", "allocate")
 class LeaseName(Request[LeasedNameReport], frozen=True, kw_only=True):
-    """Lease a name of a set with its address. The same id gets the same name. `release` ends the lease."""
+    """Lease a name of a set with its address. The same id gets the same name. `release` ends the lease.
+
+    It raises InUseError if another id has the name, and NoSpaceError if no name is free.
+    """
 
     set_: SetName
     holder: NewHolder
@@ -159,7 +168,10 @@ class LeaseName(Request[LeasedNameReport], frozen=True, kw_only=True):
 
 @served("POST /v1/names", "claim_name", "allocate")
 class ClaimName(Request[LeasedNameReport], frozen=True):
-    """Lease exactly this name with its address, from the set that has the name."""
+    """Lease exactly this name with its address, from the set that has the name.
+
+    It raises InUseError if another id has the name.
+    """
 
     name: Annotated[str, Outer("Such as `web-042`.", check_leased_name)]
     holder: NewHolder

@@ -38,7 +38,10 @@ class ShowKept(Request[KeptReport], frozen=True):
 
 @served("DELETE /v1/kept", "forget_kept", "admin", once=True)
 class ForgetKept(Request[KeptReport], frozen=True):
-    """Stop keeping the addresses of a pod, and return them. No lease ends; the pod's next start gets new addresses."""
+    """Stop keeping the addresses of a pod, and return them. No lease ends; the pod's next start gets new addresses.
+
+    It raises NotFoundError if no address is kept for the pod.
+    """
 
     service: Annotated[str, Outer("`NAMESPACE/NAME` of the pod, or the name of the container.", typed)]
 

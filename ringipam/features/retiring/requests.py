@@ -129,7 +129,8 @@ class RetireRange(Request[RangeStateReport], frozen=True):
     """Stop issuing and routing a range, so that another network can have its addresses.
 
     It raises InUseError while a lease, pool, group or set of names lies there, and NotReadyError unless every member
-    confirms. The addresses are free only once it has succeeded. It can be repeated.
+    confirms. That error names the hosts in `unconfirmed`. The addresses are free only once it has succeeded. It can be
+    repeated.
     """
 
     range: RangeField

@@ -27,6 +27,14 @@ from ringipam.server.routes import Arguments, Asker, Route
 
 PATH = "/v1/cni"
 MACHINE = Kernel()
+CALL_FORMAT = """
+The body begins with the `CNI_*` variables, each as `KEY=VALUE` and a zero byte. One more zero byte and the plugin's
+standard input follow. The answer is what the plugin prints: 200 for exit status 0, and 400 or 503 for 1.
+
+The plugin adds two variables of its own. `RINGIPAM_ADDRESSES` has the container's `/proc/net/if_inet6` and
+`/proc/net/fib_trie`. It is sent with an ADD, and with a DEL whose interface is missing. `RINGIPAM_FAILED_ADD=1` marks
+the DEL by which a main plugin undoes its failed ADD.
+"""
 
 _log = get_logger(__name__)
 
@@ -46,10 +54,9 @@ def route(plugin: Plugin, wait_after_reboot: Callable[[], Awaitable[None]] | Non
             await wait_after_reboot()
         return Response(HTTPStatus.OK, await plugin.answer(call))
 
-    about = (
-        "A call of the CNI plugin: the CNI_* variables, each followed by a zero byte, then a zero byte and the input."
-    )
-    return Route("POST", PATH, "cni", about, respond, _refuse, {200: "application/json"}, "allocate", raw=True)
+    answers: dict[int, type | str] = {200: "application/json"}
+    summary = "A call of the CNI plugin, on the unix socket only."
+    return Route("POST", PATH, "cni", summary, respond, _refuse, answers, "allocate", raw=True, description=CALL_FORMAT)
 
 
 def _refuse(error: RingIpamError) -> Response:
