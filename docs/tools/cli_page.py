@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import re
+from collections import Counter
 from collections.abc import Iterator
 from itertools import chain
 from pathlib import Path
@@ -17,7 +18,11 @@ from ringipam.terminal.arguments import SOCKET, Parser, subcommands
 PAGE = Path(__file__).parents[1] / "cli.md"
 COMMAND = ".venv/bin/python docs/tools/cli_page.py"
 MARK = f"<!-- `{COMMAND}` writes the rest of this page from the help texts. -->\n"
-CONNECTION = "[connection options](#connection-options)"
+CONNECTION = "[CONNECTION …]"
+COMMON = ("`--json`", "`--yes`", "`--if-needed`", "`--timeout S`")
+"""Options that many commands have. The page explains each once, and again only where it means something else."""
+
+Row = tuple[str, str]
 
 
 def current() -> str:
@@ -32,32 +37,57 @@ def _blocks(root: argparse.ArgumentParser) -> Iterator[str]:
     connection = Parser(add_help=False)
     for add in SOCKET:
         add(connection)
-    shared = _rows(connection)
+    connection_rows = _rows(connection)
     top = subcommands(root)
     groups = {
-        heading: [(one.prog.removeprefix("ringipam "), one) for name in names for one in _commands(top[name])]
+        heading: [command for name in names for command in _commands(top[name])]
         for heading, names in help_groups().items()
     }
+    commands = list(chain(*groups.values()))
+    common_rows = _common_rows(commands)
     yield "## Commands"
-    for heading, commands in groups.items():
-        links = [(f"[`{name}`](#{name.replace(' ', '-')})", _text(parser.description)) for name, parser in commands]
-        yield _table(heading, links)
+    yield _table("task", [(heading, ", ".join(map(_link, group))) for heading, group in groups.items()])
     yield "Defaults are in parentheses. `ringipam --version` prints the version."
+    yield "### Common options"
+    yield "A command takes those that its synopsis names."
+    yield _table("option", common_rows)
     yield "### Connection options"
-    yield _table("option", shared)
-    for name, parser in chain(*groups.values()):
-        rows = _rows(parser)
-        connects = all(row in rows for row in shared)
-        about = _text(parser.description)
-        yield f"### `{name}`"
-        yield f"{about[:1].upper()}{about[1:].removesuffix('.')}."
-        yield f"```\n{_usage(parser)}\n```"
-        if own := [row for row in rows if row[1] and not (connects and row in shared)]:
-            yield _table("argument", own)
-        if connects:
-            yield f"It also takes the {CONNECTION}."
-        if parser.epilog:
-            yield _text(parser.epilog)
+    yield f"`{CONNECTION}` in a synopsis stands for these options."
+    yield _table("option", connection_rows)
+    for command in commands:
+        yield from _section(command, common_rows, connection_rows)
+
+
+def _name(command: argparse.ArgumentParser) -> str:
+    return command.prog.removeprefix("ringipam ")
+
+
+def _link(command: argparse.ArgumentParser) -> str:
+    return f"[`{_name(command)}`](#{_name(command).replace(' ', '-')})"
+
+
+def _common_rows(commands: list[argparse.ArgumentParser]) -> list[Row]:
+    """Return each common option with the help text that most commands give it."""
+    rows = Counter(row for command in commands for row in _rows(command))
+    return [next(row for row, _ in rows.most_common() if row[0] == option) for option in COMMON]
+
+
+def _section(command: argparse.ArgumentParser, common_rows: list[Row], connection_rows: list[Row]) -> Iterator[str]:
+    rows = _rows(command)
+    explained = [row for row in common_rows if row in rows]
+    shared = [f"[{option.strip('`')}]" for option, _ in explained]
+    if all(row in rows for row in connection_rows):
+        explained += connection_rows
+        shared.append(CONNECTION)
+    own = [action for action in _arguments(command) if _row(action) not in explained]
+    about = _text(command.description)
+    yield f"### `{_name(command)}`"
+    yield f"{about[:1].upper()}{about[1:].removesuffix('.')}."
+    yield f"```\n{' '.join([command.prog, *_usage(own), *shared])}\n```"
+    if own_rows := [_row(action) for action in own if action.help]:
+        yield _table("argument", own_rows)
+    if command.epilog:
+        yield _text(command.epilog)
 
 
 def _commands(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
@@ -73,12 +103,12 @@ def _arguments(parser: argparse.ArgumentParser) -> list[argparse.Action]:
     return [one for one in parser._actions if not isinstance(one, hidden) and one.help != argparse.SUPPRESS]
 
 
-def _usage(parser: argparse.ArgumentParser) -> str:
+def _usage(arguments: list[argparse.Action]) -> list[str]:
     """Unlike argparse's usage line, this one is the same in every version of Python."""
-    arguments = _arguments(parser)
-    words = [_spelling(one) for one in arguments if not one.option_strings or one.required]
-    optional = any(one.option_strings and not one.required for one in arguments)
-    return " ".join([parser.prog, *words, *["[OPTION …]"] * optional])
+    words = [_spelling(action) for action in arguments if not action.option_strings or action.required]
+    if any(action.option_strings and not action.required for action in arguments):
+        words.append("[OPTION …]")
+    return words
 
 
 def _spelling(action: argparse.Action) -> str:
@@ -87,14 +117,15 @@ def _spelling(action: argparse.Action) -> str:
     return f"{', '.join(action.option_strings)} {values}".strip()
 
 
-def _rows(parser: argparse.ArgumentParser) -> list[tuple[str, str]]:
-    rows = []
-    for action in _arguments(parser):
-        about = _text(action.help and action.help % vars(action))
-        if action.choices and action.metavar:
-            about += f": {', '.join(f'`{choice}`' for choice in action.choices)}"
-        rows.append((f"`{_spelling(action)}`", about))
-    return rows
+def _rows(parser: argparse.ArgumentParser) -> list[Row]:
+    return [_row(action) for action in _arguments(parser)]
+
+
+def _row(action: argparse.Action) -> Row:
+    about = _text(action.help and action.help % vars(action))
+    if action.choices and action.metavar:
+        about += f": {', '.join(f'`{choice}`' for choice in action.choices)}"
+    return f"`{_spelling(action)}`", about
 
 
 def _text(text: str | None) -> str:
@@ -104,7 +135,7 @@ def _text(text: str | None) -> str:
     return "`".join(parts)
 
 
-def _table(title: str, rows: list[tuple[str, str]]) -> str:
+def _table(title: str, rows: list[Row]) -> str:
     lines = ["| " + " | ".join(cell.replace("|", "\\|") for cell in row) + " |" for row in rows]
     return "\n".join([f"| {title} | |", "|---|---|", *lines])
 
