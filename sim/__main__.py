@@ -24,6 +24,7 @@ from sim.measure import report
 from sim.mutants import known
 from sim.plan import seeds
 from sim.play import command as play_command
+from sim.process import run_as_process
 from sim.runs import profiles, scenarios
 from sim.runs.campaign import Summary, campaign
 from sim.runs.faults import KINDS
@@ -45,11 +46,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     gc.set_threshold(100_000, 20, 20)  # simulations leave little for the collector
     try:
         return int(options.do(options))
+    except BrokenPipeError:
+        raise  # `run_as_process` ends quietly
     except (RequestError, OSError) as error:
         print(f"{COMMAND.split()[-1]}: {error}", file=sys.stderr)
         return 2
-    except KeyboardInterrupt:
-        return 130
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -329,4 +330,4 @@ def _show_faults(options: argparse.Namespace) -> int:
 
 
 if __name__ == "__main__":
-    raise SystemExit(main())
+    raise SystemExit(run_as_process(main))

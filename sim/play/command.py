@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import signal
 import sys
 from collections.abc import Iterator
@@ -16,12 +17,11 @@ from tqdm import tqdm
 from ringipam.errors import RequestError, RingIpamError
 from sim.play.answer import in_words
 from sim.play.chart import page
-from sim.play.outcome import INTERRUPTED
 from sim.play.player import play
 from sim.play.reading import load
+from sim.process import EXIT_INTERRUPTED
 
 BAR = "{desc} {percentage:3.0f}% |{bar}| {remaining} left"
-EXIT_INTERRUPTED = 130
 
 
 def add_parser(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -52,25 +52,32 @@ def _play(options: argparse.Namespace) -> int:
             progress.close()
             print("Interrupted while the hosts formed the ring, so there is no answer yet.", file=sys.stderr)
             return EXIT_INTERRUPTED
-    print(json.encode(outcome).decode() if options.json else in_words(outcome))
-    if options.html:
-        options.html.write_text(page(outcome, options.file.name), encoding="utf-8", errors="replace")
-    if outcome.partial or INTERRUPTED in outcome.untried.values():
+        progress.close()
+        try:
+            print(json.encode(outcome).decode() if options.json else in_words(outcome))
+        finally:  # a reader such as `head` may have gone
+            if options.html:
+                options.html.write_text(page(outcome, options.file.name), encoding="utf-8", errors="replace")
+    if progress.is_interrupted:
         return EXIT_INTERRUPTED
     return 1 if outcome.violation or outcome.unmet else 0
 
 
 class _Progress:
-    """Shows a bar for each task. Delays Ctrl-C until the next call, when no host is in the middle of a step."""
+    """Shows a bar for each task. Delays Ctrl-C until the next call, when no host is in the middle of a step.
+
+    A second Ctrl-C is not delayed.
+    """
 
     def __init__(self) -> None:
         self._bar: tqdm[NoReturn] | None = None
         self._task = ""
         self._done = 0
-        self._is_interrupted = False
+        self.is_interrupted = False
+        self.usual_handler = signal.getsignal(signal.SIGINT)
 
     def show(self, task: str, done: int, total: int) -> None:
-        if self._is_interrupted:
+        if self.is_interrupted:
             raise KeyboardInterrupt
         if self._bar is None or task != self._task:
             self.close()
@@ -81,9 +88,8 @@ class _Progress:
         self._done = done
 
     def interrupt(self, number: int, frame: object) -> None:
-        if self._is_interrupted:  # the user does not want to wait
-            raise SystemExit(EXIT_INTERRUPTED)
-        self._is_interrupted = True
+        self.is_interrupted = True
+        signal.signal(signal.SIGINT, self.usual_handler)
 
     def close(self) -> None:
         if self._bar is not None:
@@ -93,13 +99,12 @@ class _Progress:
 @contextmanager
 def _progress() -> Iterator[_Progress]:
     progress = _Progress()
-    before = signal.getsignal(signal.SIGINT)
-    if before is not signal.SIG_IGN:  # as in a script's background job
+    if progress.usual_handler is not signal.SIG_IGN:  # as in a script's background job
         signal.signal(signal.SIGINT, progress.interrupt)
     try:
         yield progress
     finally:
-        signal.signal(signal.SIGINT, before)
+        signal.signal(signal.SIGINT, progress.usual_handler)
         progress.close()
 
 
@@ -107,7 +112,10 @@ def _check_page(path: Path, source: Path) -> None:
     """Refuse a page that cannot be written before the run, which can take minutes."""
     if path.exists() and path.samefile(source):
         raise RequestError(f"--html would overwrite {source}: name another file")
+    is_new = not os.path.lexists(path)
     try:
         path.open("a").close()
+        if is_new:
+            path.unlink()  # the run may end without an answer
     except OSError as error:
         raise RequestError(f"cannot write {path}: {error.strerror}") from None
