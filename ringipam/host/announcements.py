@@ -108,8 +108,8 @@ class Announcements:
                         continue
                     found = {}  # the interface is down
                 for place in places:
-                    if place.address not in found:
-                        self._rivals.pop(place, None)
+                    if place.address not in found and self._rivals.pop(place, None):
+                        self._schedule([place], *ANNOUNCED_S)  # neighbours may have heard the rival last
 
     def _announce_due(self) -> None:
         now = now_s()
@@ -220,8 +220,9 @@ class Announcements:
         ]
 
     def repeat(self) -> None:
-        """Announce all addresses now. Hosts have come back, and may have announced them meanwhile."""
+        """Announce all addresses now, as other hosts may have announced them. Those that can move count as new."""
         self._schedule(self._until_s, 0.0)
+        self._schedule([place for place, until_s in self._until_s.items() if until_s < inf], *ANNOUNCED_S[1:])
 
     def _announce(self, place: Interface) -> None:
         device, address, _ = place

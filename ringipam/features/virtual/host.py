@@ -82,7 +82,7 @@ class GroupKeeper:
         """The groups that this host should have."""
         self._until_s: dict[Interface, float] = {}
         """Until when each address may be up. After a pause of this process, others may have it."""
-        self._returned = 0
+        self._repeats = 0
         self._health: dict[str, Health] = {}
         self._refused: dict[str, str] = {}
         """Group → why its addresses cannot be leased."""
@@ -184,8 +184,8 @@ class GroupKeeper:
         self._note_allowed({name for name, _ in wanted.values()})
         self._configure(wanted, self._removable(tagged, devices), there)
         self._start_leasing(answer, near)
-        if answer.returned != self._returned:
-            self._returned = answer.returned
+        if answer.repeats != self._repeats:
+            self._repeats = answer.repeats
             self._host.announcements.repeat()
 
     def _check_links(self, there: Sequence[Present]) -> None:

@@ -80,8 +80,8 @@ class ReadGroups(Request[GroupsOfPlan], frozen=True):
 class GroupsToKeep(Struct, frozen=True):
     up: Sequence[tuple[str, int, int, int]]
     """Group, address, prefix length and remaining milliseconds."""
-    returned: int
-    """Changes when hosts have become reachable again, and the addresses should be announced."""
+    repeats: int
+    """Changes when the addresses should be announced again: a host has returned, or has given them up."""
     unleased: Sequence[tuple[str, int, int]]
     """Holder, address and prefix length of leases to claim."""
 
