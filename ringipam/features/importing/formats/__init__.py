@@ -15,6 +15,7 @@ from ringipam.features.importing.formats import (
     hostlocal,
     hosts,
     kea,
+    leases,
     shapes,
     sheets,
     table,
@@ -28,6 +29,8 @@ GAP = r"(?:\s|(?:#|//).{0,1000}+|/\*(?s:.{0,1000}?)\*/){0,1000}+"
 """White space and comments between two tokens of Kea. The bounds keep the search of a large file short."""
 KEA_SERVER = rf'"Dhcp[46]"{GAP}:{GAP}[{{<]'
 SIGNS = {
+    "table": r"\Aaddress,(hwaddr|duid),",  # the leases of Kea, whose cells can have JSON
+    leases.DNSMASQ: leases.DNSMASQ_SIGN,
     "vippy": r'"vips"\s*:\s*\[',
     "weave": r'\{\s*"owned"\s*:|\A\s*(weave:expose|[0-9a-f]{12}) +([0-9a-f]{2}:){5}[0-9a-f]{2}( +[0-9.]+/[0-9]+)* *$',
     "docker": r'"IPAM"\s*:\s*\{',
@@ -48,6 +51,7 @@ READERS: dict[str, Callable[[str, str, Found, Choices], None]] = {
     "dhcpd": dhcpd.read,
     "kea": kea.read,
     "dnsmasq": dnsmasq.read,
+    leases.DNSMASQ: leases.read_dnsmasq,
     "keepalived": failover.read_keepalived,
     "vippy": failover.read_vippy,
     "weave": containers.read_weave,
@@ -70,12 +74,12 @@ def read(path: str, format_: str | None, choices: Choices) -> Found:
     text = ""
     if sheets.is_workbook(data):
         found.format = "table"
-        table.read(sheets.of_workbook(data, name), found, choices)
+        table.read(sheets.of_workbook(data, name), name, found, choices)
     else:
         text = decode(data, name)
         found.format = format_ or _format_of(text, name)
         if found.format == "table":
-            table.read([sheets.of_text(text, name)], found, choices)
+            table.read([sheets.of_text(text, name)], name, found, choices)
         else:
             READERS[found.format](text, name, found, choices)
     has_notes = any(note.place for note in found.notes)

@@ -26,7 +26,18 @@ NETWORK = re.compile(r"(sub)?(net|netz)(work|werk)?")
 BOUND = re.compile(r"^(first|last|start|end|from|to|erste|letzte|von|bis)|(start|end|min|max)(ip)?$|usable|range|dhcp")
 """In the titles of addresses that bound a part of a subnet."""
 DYNAMIC = ("dhcp", "dynamic", "dynamisch", "auto")
-TAKEN = ("address", "prefix", "name", "mac", "note", "status", "gateway")
+STATE = re.compile(
+    r"(on|off)line|(in)?a[ck]tive?|up|down|(en|dis)abled|used|in use|reserved|reserviert|deprecated|static|statisch|"
+    + "|".join(DYNAMIC),
+    re.IGNORECASE,
+)
+"""Cells that tell a state, and name nobody."""
+IS_GATEWAY = "is gateway"
+"""The role of a column that says Yes in the row of a gateway."""
+GATEWAY_MARK = re.compile(r"(ist?)?(default|standard)?(gateway|gw)")
+OF_PHPIPAM = {"section", "tag", "ipstate", "fwobject", "port"}
+"""With "IP address" and "Hostname", each of these titles shows an export of phpIPAM."""
+TAKEN = ("address", "prefix", "name", "mac", "note", "status", "gateway", IS_GATEWAY)
 OF_ADDRESSES = ("address", "prefix", "gateway", "service")
 
 Ask = Callable[[str, list[str]], str]
@@ -88,6 +99,8 @@ class _Recogniser:
         self._titles = table.titles + [""] * (table.width - len(table.titles))
         self._keys = list(map(key_of, self._titles))
         self._unknown: list[int] = []
+        self._is_of_phpipam = {"ipaddress", "hostname"} <= {*self._keys} and not OF_PHPIPAM.isdisjoint(self._keys)
+        """Then "Device" is the switch, and the fields that users have added are no names."""
 
     # ── by titles ────────────────────────────────────────────────────────────────────────────────
 
@@ -117,6 +130,10 @@ class _Recogniser:
         if self._keys[at] not in meanings.values() and _most(kind.is_address, cells):
             possible = [role for role in possible if role in OF_ADDRESSES]  # "Hostname / IP"
         role = next(iter(possible), "")
+        if GATEWAY_MARK.fullmatch(self._keys[at]) and cells and all(map(_is_mark, cells)):
+            return IS_GATEWAY
+        if self._is_of_phpipam and self._keys[at] == "device":
+            return "aside"
         if role in ("gateway", "service") and cells and not any(map(ADDRESS.search, cells)):
             return ""  # "Router" and "DNS" can have names
         return "" if role == "name" and cells and all(map(kind.is_answer, cells)) else role
@@ -224,6 +241,8 @@ class _Recogniser:
 
     def _has_names(self, at: int) -> bool:
         cells = [cell for cell in self._values[at] if not kind.FREE.fullmatch(cell)]
+        if self._is_of_phpipam or _most(STATE.fullmatch, cells):
+            return False
         are_names = _most(lambda cell: WORDS.fullmatch(cell) or NAME.fullmatch(cell), cells)
         return are_names and _are_distinct(cells) and not all(map(kind.is_answer, cells))
 
@@ -251,7 +270,7 @@ class _Recogniser:
         if roles["name"]:
             others = [*roles["name"][1:], *(at for at in guessed if at not in roles["name"])]
         roles["name"] = roles["name"][:1]
-        if "port" in self._keys:  # phpIPAM's "device" is the switch
+        if "port" in self._keys:  # a second name is that of the switch
             return
         for at in others:
             cells = _filled(rows, at)
@@ -283,6 +302,10 @@ def _filled(rows: Sequence[list[str]], at: int) -> list[str]:
 
 def _first_host(rows: Sequence[list[str]], at: int) -> str:
     return next(filter(kind.is_host, filter(MAY_BE_ADDRESS.match, dict.fromkeys(_filled(rows, at)))), "")
+
+
+def _is_mark(cell: str) -> bool:
+    return kind.is_answer(cell) or cell == "0"
 
 
 def _most(test: Callable[[str], object], cells: list[str]) -> bool:

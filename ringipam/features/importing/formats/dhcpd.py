@@ -24,10 +24,13 @@ def read(text: str, name: str, found: Found, choices: Choices) -> None:
 
 
 def _read_block(outer: Statement, found: Found) -> None:
-    for statement in outer.block:
+    for statement in _current(outer.block):
         if _lacks_semicolon(statement):
             raise RequestError(f"{statement.place}: a semicolon is missing")
         match statement.word(0):
+            case "host" if statement.all("deleted"):
+                found.note(statement.place, f"{statement.word(1)} was deleted")
+                continue
             case "host":
                 found.attempt(statement.place, _read_reservation, statement, found)
             case "subnet" | "subnet6":
@@ -51,6 +54,18 @@ def _read_block(outer: Statement, found: Found) -> None:
             case _:
                 pass
         _read_block(statement, found)
+
+
+def _current(statements: list[Statement]) -> list[Statement]:
+    """Leave out what a later statement replaces. The file `dhcpd.leases` is a journal."""
+    last = {tuple(statement.words): at for at, statement in enumerate(statements) if _is_of_journal(statement)}
+    return [statement for at, statement in enumerate(statements) if at >= last.get(tuple(statement.words), at)]
+
+
+def _is_of_journal(statement: Statement) -> bool:
+    if statement.word(0) == "host":
+        return bool(statement.all("dynamic") or statement.all("deleted"))
+    return statement.word(0) == "lease"
 
 
 def _lacks_semicolon(statement: Statement) -> bool:

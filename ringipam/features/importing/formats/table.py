@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Iterable, Iterator
 
 from ringipam.errors import RequestError
-from ringipam.features.importing.formats import exported
+from ringipam.features.importing.formats import exported, leases
 from ringipam.features.importing.formats.cells import (
     ADDRESS,
     EMPTY,
@@ -28,7 +28,7 @@ from ringipam.features.importing.formats.cells import (
     without_remark,
 )
 from ringipam.features.importing.formats.column_options import columns_of, titles_of_addresses
-from ringipam.features.importing.formats.columns import Columns
+from ringipam.features.importing.formats.columns import IS_GATEWAY, Columns
 from ringipam.features.importing.formats.headings import SKIPPED, Headings
 from ringipam.features.importing.formats.sections import is_heading, tables_of
 from ringipam.features.importing.formats.sheets import Sheet
@@ -39,19 +39,21 @@ from ringipam.model.mac import check_mac
 UNSPLIT = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+\.[1-9][0-9]*(/[0-9]+)?[\s,;|]+[^\W\d]")
 """The beginning of a row that has another separator than the others."""
 IN_USE = re.compile(r"(in )?use[d?]*|assigned|allocated|belegt|vergeben", re.IGNORECASE)
+ENDED = re.compile(r"expired|released|(expired-)?reclaimed|abgelaufen", re.IGNORECASE)
+"""A status in a list of leases. In an inventory, it can be about a warranty."""
 UNKNOWN = re.compile(r"unknown|unbekannt|none|tbd|\?+", re.IGNORECASE)
 """No names. Rows with one name would become one machine."""
 
 
-def read(sheets: Iterable[Sheet], found: Found, choices: Choices) -> None:
+def read(sheets: Iterable[Sheet], name: str, found: Found, choices: Choices) -> None:
     named = titles_of_addresses(choices)
     tables = [table for sheet in sheets for table in tables_of(sheet, named)]
     for table in filter(exported.is_exported, tables):
         exported.read(table, found)
-    readers = [
-        _Reader(columns, found, choices)
-        for columns in columns_of([table for table in tables if not exported.is_exported(table)], choices)
-    ]
+    if journal := list(filter(leases.is_of_kea, tables)):
+        leases.read_kea(journal, name, found)
+    others = [table for table in tables if not exported.is_exported(table) and not leases.is_of_kea(table)]
+    readers = [_Reader(columns, found, choices) for columns in columns_of(others, choices)]
     said: set[str] = set()
     for reader in readers:  # before the notes about rows, of which the preview shows only the first
         for text in reader.notes():
@@ -162,12 +164,17 @@ class _Reader:
             self._read_without_address(place, row, subnet or of_gateway, about, gateway)
             return
         found.is_recognised = True
+        if status := next(filter(ENDED.fullmatch, cells("status", row)), ""):
+            raise RequestError(f"the status is {status}: if the address is still in use, change the status")
+        is_gateway = any(cell.casefold() in YES for cell in cells(IS_GATEWAY, row))
         self._note_untitled(place, row)
         mac = next((check_mac(cell) for cell in cells("mac", row) if not is_word(cell)), "")
         is_free = self._is_free(row, name, note, mac)
         for text in texts:
             first, last, own_len = _parse_range(text)
             length = _length(first, own_len, prefix_len, subnet, is_alone=len(texts) == 1)
+            if is_gateway and first == last:
+                self._add_gateway(place, first, length)
             if length is not None and first == last and is_network(first, length):
                 found.add_subnet(Subnet(place, enclosing(first, length), about, gateway))
             elif is_free or (is_free is None and not self._is_used()):
@@ -181,6 +188,12 @@ class _Reader:
                     found.add(Entry(place, first, length, name, mac, note))
                 else:
                     found.spans.append(Span(place, first, last, length))
+
+    def _add_gateway(self, place: str, address: int, prefix_len: int | None) -> None:
+        """Make the address of a row the gateway of its subnet, which another row may name."""
+        self._found.routers.append((place, address))
+        if not to_address(address).is_link_local:
+            self._found.spans.append(Span(place, address, address, prefix_len, gateway=address_text(address)))
 
     def _read_gateway(self, place: str, row: list[str], prefix_len: int | None) -> tuple[str, Cidr | None]:
         """Return the gateway of a row, and its subnet if a prefix length tells that."""
