@@ -12,7 +12,8 @@ from ringipam.api.leases import Allocate
 from ringipam.features.virtual.messages import HandOver
 from ringipam.features.virtual.requests import GroupsToKeep
 from ringipam.model.plan import Group
-from sim.world.cluster import Request, World
+from sim.assembly import World
+from sim.world.requests import Request
 
 WEB = ip("198.51.100.1")
 
