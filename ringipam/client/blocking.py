@@ -16,6 +16,7 @@ from ringipam.api.request import Verb
 from ringipam.api.typed import BlockingMethods
 from ringipam.client.daemon import DaemonInterface, written_out
 from ringipam.client.events import Events
+from ringipam.client.guests import Wiring
 from ringipam.errors import ArgumentTypeError
 from ringipam.model.config import TIMEOUT_S
 
@@ -50,7 +51,7 @@ async def _sleep(seconds: float) -> None:
     time.sleep(seconds)
 
 
-def _each(events: Events) -> Iterator[results.EventDict]:
+def each_event(events: Events) -> Iterator[results.EventDict]:
     while (event := _finished(_next(events))) is not None:
         yield event
 
@@ -124,7 +125,7 @@ class Client(BlockingMethods):
         :param timeout: How long the daemon may be away once it has answered. Then its error is raised.
         """
         daemon = self._daemon
-        return _each(Events(daemon.perform, _sleep, after, follow, interval, daemon._timeout_of(timeout)))
+        return each_event(Events(daemon.perform, _sleep, after, follow, interval, daemon._timeout_of(timeout)))
 
     def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         """Send one request, with its arguments as users name them. The other methods use it; programs need not."""
@@ -160,6 +161,11 @@ class _Daemon(DaemonInterface):
         if iscoroutinefunction(function):
             raise ArgumentTypeError("a coroutine function needs `AsyncClient`: give `Client` a plain function")
         return function()
+
+    def _wiring(self) -> Wiring:
+        from ringipam.client import wiring  # here, as no command needs it
+
+        return wiring
 
     async def _dial(self) -> _Connection:
         address = self._address

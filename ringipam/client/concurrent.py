@@ -13,7 +13,7 @@ from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
 from ringipam.client.daemon import DaemonInterface
 from ringipam.client.events import Events
-from ringipam.client.guests import T
+from ringipam.client.guests import T, Wiring
 from ringipam.kernel.threads import Call
 
 if TYPE_CHECKING:
@@ -79,6 +79,11 @@ class AsyncClient(DaemonInterface):
         """A worker of the event loop only waits, as the program may have moved it into another namespace."""
         with Call(function) as call:
             return await anyio.to_thread.run_sync(call.result)
+
+    def _wiring(self) -> Wiring:
+        from ringipam.client import wiring  # here, as few programs need it
+
+        return wiring
 
     async def _dial(self) -> _Connection:
         address = self._address

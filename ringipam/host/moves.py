@@ -9,7 +9,7 @@ from functools import partial
 
 import trio
 
-from ringipam.api.moves import AnswerQuestion, ListCallers, PlaceGuest, Question, TakeQuestions
+from ringipam.api.moves import AnswerQuestion, ListCallers, Question, TakeQuestions
 from ringipam.core.peer import Peer
 from ringipam.errors import RingIpamError
 from ringipam.host.upkeep import answer_to, going_on, running
@@ -22,13 +22,6 @@ from ringipam.model.lease import Lease
 from ringipam.node.node import Node
 
 RETRY_S = 0.5
-
-
-async def bring_here(node: Node, lease: Lease, caller: str) -> None:
-    """Return once this caller may connect the guest of a lasting lease on this host."""
-    earlier = await answer_to(node, ListCallers(lease))
-    ended = tuple(mark for mark in earlier.marks if not has_mark(mark))
-    await answer_to(node, PlaceGuest(lease, caller, ended))
 
 
 @asynccontextmanager

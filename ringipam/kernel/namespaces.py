@@ -16,9 +16,9 @@ from ringipam.forks import hide_from_children
 from ringipam.kernel.netlink import Netlink, ignoring
 from ringipam.kernel.shortage import process_directories
 from ringipam.kernel.threads import T, in_thread
+from ringipam.model.guests import NAMESPACES
 
-NAMED = Path("/run/netns")
-"""Where `ip netns` keeps namespaces."""
+NAMED = NAMESPACES
 OWN = Path("/proc/thread-self/ns/net")
 MARK = "\0ringipam-mark-"
 LOCK = "\0ringipam-lock-"

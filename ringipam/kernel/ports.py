@@ -29,9 +29,8 @@ from ringipam.kernel.netlink import (
     nested,
 )
 from ringipam.model.address import address_text, parse_address, to_address
+from ringipam.model.guests import Port
 
-PORTS_MAX = 24
-"""For one link. Programs such as those with glibc cannot list any interface if one takes more than a page of memory."""
 LOOPBACK = "127.0.0.1"
 PREFIX = "ringipam-"
 CLAIM = re.compile(rf"{PREFIX}(tcp|udp)-([0-9]+)")
@@ -44,26 +43,16 @@ LINKS = 0x1
 """The group for `Changes`."""
 
 
-class Port(NamedTuple):
-    """A port of the host."""
-
-    protocol: str
-    number: int
-
-    def __str__(self) -> str:
-        return f"{self.number}/{self.protocol}"
-
-    @property
-    def claim(self) -> str:
-        return f"{PREFIX}{self.protocol}-{self.number}"
-
-
 class Published(NamedTuple):
     """A port of the host, and where it leads in one family."""
 
     port: Port
     address: int
     inner: int
+
+
+def claim_of(port: Port) -> str:
+    return f"{PREFIX}{port.protocol}-{port.number}"
 
 
 def is_published_at(address: int) -> bool:
@@ -77,7 +66,7 @@ def names_for(link: str, ports: Mapping[Port, int], addresses: Iterable[int]) ->
     if not ports:
         return set()
     texts = (address_text(address).replace(":", "-") for address in addresses)  # tools cut a name at a colon
-    return {f"{link}={text}" for text in texts} | {f"{port.claim}={inner}" for port, inner in ports.items()}
+    return {f"{link}={text}" for text in texts} | {f"{claim_of(port)}={inner}" for port, inner in ports.items()}
 
 
 def names_of(netlink: Netlink, link: int) -> set[str]:
@@ -89,7 +78,7 @@ def names_of(netlink: Netlink, link: int) -> set[str]:
 def claimant(netlink: Netlink, port: Port) -> tuple[int, str] | None:
     """Return the number and the name of the link that has a port."""
     with ignoring(errno.ENODEV):
-        (entry,) = netlink.ask(links.GET_LINK, bytes(links.HEAD.size) + _name(port.claim))
+        (entry,) = netlink.ask(links.GET_LINK, bytes(links.HEAD.size) + _name(claim_of(port)))
         name = attributes(entry, links.HEAD.size)[links.NAME]
         return links.HEAD.unpack_from(entry)[2], name.rstrip(b"\0").decode(errors="replace")
     return None

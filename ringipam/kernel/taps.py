@@ -5,10 +5,10 @@ from __future__ import annotations
 import ctypes
 import fcntl
 import struct
-from typing import NamedTuple
 
 from ringipam.kernel.links import ETHERNET
 from ringipam.kernel.netlink import attributes, number_in
+from ringipam.model.guests import Tap
 
 TUNSETIFF = 0x400454CA
 TUNSETPERSIST = 0x400454CB
@@ -18,17 +18,6 @@ TAP_WITHOUT_HEADERS = 0x0002 | 0x1000
 MULTI_QUEUE = 0x0100
 ONLY_NEW = 0x8000
 OWNER_ATTRIBUTE, MULTI_QUEUE_ATTRIBUTE = 1, 7
-QUEUES_MAX = 256
-ROOT, USER_MAX = 0, 2**32 - 2
-
-
-class Tap(NamedTuple):
-    """Who can open a tap, and how."""
-
-    owner: int | None
-    """The user who may open it beside root. Without one, most kernels let every user open it."""
-    is_multi_queue: bool
-    """The kernel refuses a monitor that asks for the other sort."""
 
 
 def read_tap(settings: bytes) -> Tap:

@@ -22,9 +22,11 @@ from sim.checkers.ownership.possession import NoAddressPossessedTwice
 from sim.play.logs import Logs
 from sim.play.roster import Roster
 from sim.world.cluster import BareWorld
+from sim.world.requests import Request
 from sim.world.trace import Trace
 
 TIMEOUT_MS = round(TIMEOUT_S * 1_000)
+ANSWER_MS_MAX = round(TIMEOUT_S_MAX * 1_000) + TIMEOUT_MS
 COPIES, OLDER_RING_MS = 2, 5_000
 """The defaults of a daemon."""
 AGREE_MS_MAX = 120_000
@@ -143,12 +145,8 @@ class Site:
     def perform(self, host: str, verb: Verb) -> Any:
         """Send a request, let time pass until it is answered, and return the answer or raise it."""
         request = self.world.ask(host, verb)
-        self.world.run_until(lambda: not request.open, round(TIMEOUT_S_MAX * 1_000) + TIMEOUT_MS)
-        if request.answered_ms is None:
-            raise DaemonUnreachableError(f"the daemon of {host} does not answer")
-        if isinstance(request.answer, RingIpamError):
-            raise request.answer
-        return request.typed_answer
+        self.world.run_until(lambda: not request.open, ANSWER_MS_MAX)
+        return answer_of(request)
 
     def scrap(self, name: str) -> None:
         """Switch a machine off for good, so that its peer may be removed."""
@@ -216,6 +214,15 @@ class Site:
             host = self.world.hosts.get(name)
             if host is not None and isinstance(host.peer, Peer):
                 yield host.peer
+
+
+def answer_of(request: Request) -> Any:
+    """Return the answer to a request that is over, or raise it."""
+    if request.answered_ms is None:
+        raise DaemonUnreachableError(f"the daemon of {request.host} does not answer")
+    if isinstance(request.answer, RingIpamError):
+        raise request.answer
+    return request.typed_answer
 
 
 def sides_of(hosts: Sequence[str], splits: Sequence[Sides]) -> list[list[str]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import doctest
+import inspect
 import re
 from collections.abc import Callable
 from datetime import timedelta
@@ -15,11 +16,10 @@ from ringipam import Client
 from ringipam.errors import DaemonUnreachableError, InUseError, NoSpaceError, NotReadyError, RequestError
 from ringipam_sim import Cluster, Violation
 from sim.mutants import applied
-from sim.play import testing
 
 
 def test_the_example_of_the_docstring_runs() -> None:
-    assert doctest.testmod(testing) == (0, 5)
+    assert doctest.testmod(inspect.getmodule(Cluster)) == (0, 5)
 
 
 def test_a_lease_outlasts_a_crash_until_it_is_released() -> None:
@@ -297,8 +297,6 @@ def test_waiting_for_an_event_that_never_comes_ends_with_an_error() -> None:
 
 
 NEED_A_REAL_HOST = {
-    "connect_guest": lambda host, lease: host.connect_guest(lease, netns="web"),
-    "disconnect_guest": lambda host, lease: host.disconnect_guest(lease),
     "metrics": lambda host, lease: host.metrics(),
     "routes": lambda host, lease: host.routes(),
     "tunnels": lambda host, lease: host.tunnels(),

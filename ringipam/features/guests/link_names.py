@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable
 from ringipam.kernel import guests
 from ringipam.kernel.guests import GuestLink
 from ringipam.kernel.netlink import Netlink
+from ringipam.model.guests import name_for
 from ringipam.model.lease import Lease
 
 
@@ -21,7 +22,7 @@ class LinkNames:
 
     def note_admitted(self, leases: Collection[Lease]) -> None:
         if len(leases) > 1:
-            own = frozenset(map(guests.name_for, leases))
+            own = frozenset(map(name_for, leases))
             names = own.union(*(self._names.get(lease.number, ()) for lease in leases))
             self._names |= {lease.number: names for lease in leases}
 

@@ -14,13 +14,13 @@ import socket
 from collections.abc import Iterable, Iterator
 
 from ringipam.features.guests.table import GUESTS
-from ringipam.kernel.guests import GATEWAYS
 from ringipam.kernel.netlink import pack_address, read_address
 from ringipam.kernel.nftables import PROTOCOLS
 from ringipam.kernel.own_table import members
 from ringipam.kernel.ports import LOOPBACK, Published
 from ringipam.kernel.set_table import Element
 from ringipam.model.address import address_text, family_of
+from ringipam.model.guests import GATEWAYS
 
 NUMBERS = {"tcp": socket.IPPROTO_TCP, "udp": socket.IPPROTO_UDP}
 PORT = "meta l4proto . th dport"

@@ -9,6 +9,7 @@ from ringipam.host import Host
 from ringipam.kernel import guests, links, settings
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import family_of
+from ringipam.model.guests import GATEWAYS
 
 
 def warnings(host: Host) -> list[str]:
@@ -34,7 +35,7 @@ def _gateways(host: Host) -> Iterator[tuple[str, int]]:
     for present in host.table.read():
         device, address, prefix_len = present.interface
         family = family_of(address)
-        if address == guests.GATEWAYS[family]:
+        if address == GATEWAYS[family]:
             if guests.NAME.fullmatch(name := links.link_name(host.table.netlink, device)):
                 yield name, family
         elif (

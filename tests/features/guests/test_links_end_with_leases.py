@@ -15,6 +15,7 @@ from lab import Lab
 from ringipam import AsyncClient, Guest, InUseError, NotFoundError
 from ringipam.kernel import guests
 from ringipam.kernel.namespaces import inside
+from ringipam.model.guests import name_for
 
 pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes")]
 KILLED_CALLER = """
@@ -162,7 +163,7 @@ def test_a_call_whose_link_is_removed_meanwhile_says_so(host, monkeypatch, step)
 
 def test_a_restarted_host_removes_links_that_are_unmarked_or_down(host):
     unmarked = host.client.allocate("unmarked")
-    name = guests.name_for(unmarked)
+    name = name_for(unmarked)
     host.sh(f"ip tuntap add {name} mode tap")  # its caller was killed right after this
     host.stop()
     host.launch("--docker-api", "none", "--init", "alone")
@@ -187,7 +188,7 @@ def test_a_release_lists_no_links(tmp_path):
             for leases in first, [first, second], [second, third], disconnected, machine:
                 host.connect_guest(leases, tap=True)
             host.disconnect_guest(disconnected)
-            subprocess.run(["ip", "link", "set", guests.name_for(first), "down"], check=True)
+            subprocess.run(["ip", "link", "set", name_for(first), "down"], check=True)
             listed = []
             guests.own_links = lambda netlink: listed.append(1) or []
             for lease in machine, unlinked, disconnected, third, second, first:

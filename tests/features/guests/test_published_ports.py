@@ -11,9 +11,9 @@ from guest_hosts import RANGES, GuestHost, shell, udp_in
 from lab import Lab
 
 from ringipam import InUseError, RequestError
-from ringipam.client.ports import ports_in
+from ringipam.client.guest_arguments import ports_in
 from ringipam.kernel.namespaces import inside, remove_namespace
-from ringipam.kernel.ports import PORTS_MAX
+from ringipam.model.guests import PORTS_MAX
 
 pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip"), pytest.mark.feature("routes", "dns")]
 HOST, HOST6, LOOPBACK = "192.168.77.1", "fd77::1", "127.0.0.1"

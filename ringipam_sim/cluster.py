@@ -11,13 +11,15 @@ from ringipam.errors import NotReadyError, RequestError
 from ringipam.model.address import Network
 from ringipam.model.arguments import as_number
 from ringipam.model.names import names_text
-from sim.play.client import Host
+from ringipam_sim.host import Host
 from sim.play.deployment import Event, Kind
+from sim.play.guests import Guests
 from sim.play.operator import Operator
 from sim.play.reading import check_founders, load_plan, parse_delay, parse_loss, read_ranges
 from sim.play.roster import NAMED_MAX, Roster
 from sim.play.site import AGREE_MS_MAX, LOOK_MS, Sides, Site
 from sim.play.times import parse_ms, time_text
+from sim.play.turns import Turns
 
 Hosts = str | Host | Sequence[str | Host]
 Time = str | float | timedelta
@@ -66,10 +68,15 @@ class Cluster:
         address_plan = None if plan is None else load_plan(Path(plan))
         self._site = Site(roster, names, founding, ranges, address_plan, seed, keeps_logs=True)
         self._operator = Operator(self._site, _OwnContainers(), (), inf)
-        self._hosts = {name: Host(self._site, name) for name in names}
+        self._guests = Guests(self._site.world)
+        self._turns = Turns(self._site.world)
+        self._hosts = self._new_hosts(names)
         self._splits: list[tuple[list[object], Sides]] = []
         """The sides of each split as they were named, and with all their hosts."""
         self._weather: dict[Kind, Event] = {}
+
+    def _new_hosts(self, names: Sequence[str]) -> dict[str, Host]:
+        return {name: Host(self._site, name, self._guests, self._turns) for name in names}
 
     @property
     def hosts(self) -> list[Host]:
@@ -148,7 +155,7 @@ class Cluster:
             site.split(placed)
             site.mend(before)
             self._splits[number] = named, placed
-        self._hosts |= {name: Host(site, name) for name in names}
+        self._hosts |= self._new_hosts(names)
         self._strike(Kind.JOIN, names, wait=wait)
         if wait:
             for name in names:

@@ -1,0 +1,146 @@
+"""Lets simulated time pass for the calls that wait in an event loop.
+
+    unsent ── the other tasks have had their turns ──▶ open ── answered, or lost ──▶ over ──▶ resumed
+
+The call that has waited longest drives all of them, so no task runs in the background. Each of its steps begins when
+the other tasks have had `QUIET_TURNS` turns in which no call began or ended. A step sends the new requests, lets time
+pass until a call is over, and resumes that one call.
+
+trio runs the tasks that are ready in a random order. That changes no run, as requests that are sent together are
+sorted, and calls resume one by one. Requests for the same id on the same host keep the order of their calls.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import anyio
+from anyio.lowlevel import checkpoint
+
+from ringipam.api.request import Verb
+from sim.play.site import ANSWER_MS_MAX
+from sim.world.cluster import BareWorld
+from sim.world.host import Host
+from sim.world.requests import Request
+from sim.world.watcher import Watcher
+
+QUIET_TURNS = 10
+"""Neither asyncio nor trio says when all tasks are blocked. A task needs a turn or two for each lock or nursery."""
+STEP_MS_MAX = 1_000
+"""After this much simulated time, the other tasks run again. They may cancel a call."""
+
+
+@dataclass(eq=False)
+class _Call:
+    woken: anyio.Event = field(default_factory=anyio.Event)
+    request: Request | None = None
+    is_resumed: bool = False
+
+
+class Turns(Watcher):
+    """All asynchronous clients of a cluster share it."""
+
+    def __init__(self, world: BareWorld) -> None:
+        self.world = world
+        self._calls: dict[_Call, None] = {}
+        """All that wait, oldest first."""
+        self._unsent: dict[_Call, tuple[str, Verb]] = {}
+        self._open: dict[Request, _Call] = {}
+        self._over: deque[_Call] = deque()
+        self._changes = 0
+        """Rises whenever a call begins or ends."""
+        self.slept_ms = 0
+        """The time that has passed only for calls of `sleep`."""
+        world.watch(self)
+
+    async def ask(self, host: str, verb: Verb) -> Request:
+        """Return the request once it is over. If the task is cancelled, the host learns that the caller has gone."""
+        call = _Call()
+        if not self._unsent:  # a blocking call, such as `advance`, may let time pass before the next step
+            self.world.loop.after(0, self._send)
+        self._unsent[call] = host, verb
+        try:
+            await self._wait(call)
+        finally:
+            self._unsent.pop(call, None)
+            if call.request is not None:
+                self._open.pop(call.request, None)
+                self.world.cancel(call.request)
+        assert call.request is not None
+        return call.request
+
+    async def sleep(self, ms: int) -> None:
+        call = _Call()
+        self.world.loop.after(ms, self._over.append, call)
+        await self._wait(call)
+
+    async def _wait(self, call: _Call) -> None:
+        self._calls[call] = None
+        self._changes += 1
+        try:
+            while not call.is_resumed:
+                if call is next(iter(self._calls)):
+                    await self._let_others_run()
+                    self._step()
+                else:
+                    await call.woken.wait()
+        finally:
+            del self._calls[call]
+            self._changes += 1
+            if self._calls:
+                next(iter(self._calls)).woken.set()  # it is the one that drives
+
+    async def _let_others_run(self) -> None:
+        quiet_turns = 0
+        while quiet_turns < QUIET_TURNS:
+            before = self._changes
+            await checkpoint()
+            quiet_turns = quiet_turns + 1 if self._changes == before else 0
+
+    def _step(self) -> None:
+        self._send()
+        if not self._over:
+            self._let_time_pass()
+        while self._over:
+            call = self._over.popleft()
+            if call in self._calls:  # or else it was cancelled
+                call.is_resumed = True
+                call.woken.set()
+                return
+
+    def _send(self) -> None:
+        for call, (host, verb) in sorted(self._unsent.items(), key=lambda unsent: _rank(*unsent[1])):
+            del self._unsent[call]
+            call.request = self.world.ask(host, verb)
+            if call.request.open:
+                self._open[call.request] = call
+            else:
+                self._over.append(call)
+
+    def _let_time_pass(self) -> None:
+        began_ms = self.world.loop.now
+        is_only_sleep = not self._open
+        has_ended_one = self.world.run_until(lambda: bool(self._over), STEP_MS_MAX)
+        now_ms = self.world.loop.now
+        if is_only_sleep:
+            self.slept_ms += now_ms - began_ms
+        if not has_ended_one:
+            self._end_where(lambda request: now_ms - request.asked_ms >= ANSWER_MS_MAX)
+
+    def _end_where(self, is_over: Callable[[Request], bool]) -> None:
+        for request in list(filter(is_over, self._open)):
+            self._over.append(self._open.pop(request))
+
+    def answered(self, request: Request) -> None:
+        if request in self._open:
+            self._over.append(self._open.pop(request))
+
+    def crashed(self, host: Host) -> None:
+        self._end_where(lambda request: request.lost)
+
+
+def _rank(host: str, verb: Verb) -> tuple[str, str]:
+    """The host, and the holder or the network that a request is about."""
+    return host, str(getattr(verb, "id", None) or getattr(verb, "name", ""))
