@@ -294,7 +294,7 @@ def test_a_lease_that_ends_while_its_guest_is_wired_leaves_no_link(host, monkeyp
 
     monkeypatch.setattr(wiring, "connect", release_first)
 
-    with pytest.raises(NotFoundError, match="was released"):
+    with pytest.raises(NotFoundError, match="released"):  # the host may remove the link before the call ends
         host.client.connect_guest(lease, netns=host.new_namespace())
     assert host.links() == []
 
