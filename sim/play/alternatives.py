@@ -1,66 +1,183 @@
-"""Chooses the changes of a deployment that might give a side more addresses, and judges whether they do.
+"""Plays a deployment again with changes, until no start is refused for lack of an address.
 
-What a side owns follows from the shares of the core, from the pools and from the load before the split. So the player
-tries each change, and no formula repeats those rules here.
+First the short pools grow, and the range for starts without a pool. All of them grow in the same plays (sizes.py).
+If no size is enough, the hosts get equal parts: all are founders, and each short pool has a range of its own. Then the
+sizes are searched again. The advice is always a deployment that was played to its end.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from math import ceil, inf, log2
 
 from ringipam.core.ownership.fairshare import SHARES_PER_MEMBER
 from ringipam.core.ownership.search import SHARE_MIN
-from ringipam.errors import RequestError
-from ringipam.model.address import enclosing, parse_cidr, parse_range
-from ringipam.model.config import parse_ranges
+from ringipam.errors import RingIpamError
+from ringipam.model.address import Cidr
 from sim.play.deployment import Deployment
-from sim.play.outcome import Alternative, Change, Reserve
+from sim.play.edits import Editor, edits_text
+from sim.play.forecast import Use
+from sim.play.outcome import INTERRUPTED, Advice, Alternative, Change, Edit, Outcome, Reserve, Trial
+from sim.play.sizes import Result, is_hopeless, next_size
 
-PREFIX_LEN_MIN = 8
-"""No private range is larger."""
+PLAYS_MAX = 5
 NOISE = 8
 """Up to an eighth more addresses can come from other timings alone."""
 
+Play = Callable[[Deployment, str], Outcome]
+"""Gets a deployment and the title of its play. May raise RingIpamError and KeyboardInterrupt."""
+Sizes = Mapping[str, int]
+"""Pool → how often it is doubled."""
+
 
 @dataclass(frozen=True, slots=True)
-class Trial:
-    change: Change
-    title: str
-    deployment: Deployment
-
-    def judge(self, reserve: Reserve, free: int) -> Alternative:
-        """`free` is what the side of `reserve` has in this trial when its split begins."""
-        helps = free - reserve.free_at_start > 1 + reserve.free_at_start // NOISE
-        iprange = str(self.deployment.default_ranges[0])
-        return Alternative(self.change, iprange, self.deployment.founders, free, helps)
+class _Played:
+    sizes: Sizes
+    edits: list[Edit]
+    outcome: Outcome
 
 
-def trials(deployment: Deployment, dry: Sequence[Reserve]) -> list[Trial]:
-    """Return a trial with a larger range, and one with all hosts as founders, where these are possible."""
-    found = []
-    if larger := _larger_range(deployment, dry):
-        cidr = parse_cidr(larger)
-        others = [other for other in deployment.ranges if not cidr.range.covers(other.range)]
-        found.append(Trial("iprange", larger, replace(deployment, ranges=parse_ranges(map(str, (cidr, *others))))))
-    if deployment.founders < len(deployment.hosts):
-        found.append(Trial("founders", "all hosts as founders", replace(deployment, founders=len(deployment.hosts))))
-    return found
+class _ViolationError(Exception):
+    """A trial has ended with a violation, which ends the search."""
 
 
-def _larger_range(deployment: Deployment, dry: Sequence[Reserve]) -> str:
-    """A range in which hosts get shares, and each side has enough if its part grows with the range; or ""."""
-    cidr = deployment.default_ranges[0]
-    if cidr.prefix_len <= PREFIX_LEN_MIN:
-        return ""
-    size = 2 * cidr.size
-    if deployment.founders < len(deployment.loads):
-        size = max(size, SHARE_MIN * SHARES_PER_MEMBER * len(deployment.loads))
-    for reserve in dry:
-        if owned := reserve.free_at_start + reserve.running_at_start:
-            size = max(size, cidr.size + cidr.size * reserve.lacked // owned)
-    doublings = ((size - 1) // cidr.size).bit_length()
-    try:
-        return str(parse_range(str(enclosing(cidr.start, max(PREFIX_LEN_MIN, cidr.prefix_len - doublings)))))
-    except RequestError:
-        return ""
+class Search:
+    """Adds its trials and its advice to the outcome of the first play. `subnets` has the pools of that play."""
+
+    def __init__(self, deployment: Deployment, subnets: Mapping[str, Cidr], outcome: Outcome, play: Play) -> None:
+        self._deployment = deployment
+        self._subnets = subnets
+        self._outcome = outcome
+        self._play = play
+        self._unchanged = Editor(deployment, subnets)
+        self._plays_left = PLAYS_MAX
+        self._peaks: dict[str, float] = {}
+
+    def run(self) -> None:
+        short = self._outcome.refused_for_lack
+        changes: list[Change] = ["iprange" if "" in short else "pool"]
+        has_joiners = self._deployment.founders < len(self._deployment.hosts)
+        if has_joiners:
+            changes.append("founders")
+        try:
+            self._search(changes[0], [_Played({}, [], self._outcome)], None)
+            changes = changes[1:] or changes
+            if self._outcome.advice is None:
+                if has_joiners or any(self._subnets[pool] not in self._deployment.ranges for pool in short if pool):
+                    self._search(changes[0], [], {pool: self._size_for_equal_parts(pool) for pool in short})
+            elif has_joiners and self._plays_left:
+                self._try("founders", [], {}, has_equal_parts=True)
+        except KeyboardInterrupt:
+            self._outcome.untried |= dict.fromkeys(changes, INTERRUPTED)
+        except _ViolationError as error:
+            self._outcome.violation = str(error)
+
+    def _search(self, change: Change, plays: list[_Played], first_with_equal_parts: Sizes | None) -> None:
+        sizes = first_with_equal_parts or self._next_sizes(plays)
+        while self._plays_left and sizes is not None:
+            if not self._try(change, plays, sizes, has_equal_parts=first_with_equal_parts is not None):
+                return
+            self._outcome.advice = _advice(plays)
+            sizes = self._next_sizes(plays)
+
+    def _try(self, change: Change, plays: list[_Played], sizes: Sizes, *, has_equal_parts: bool) -> bool:
+        """Play these sizes, and add the play to `plays`. Returns whether they could be played."""
+        editor = Editor(self._deployment, self._subnets)
+        try:
+            if has_equal_parts:
+                editor.found_together()
+            for pool, doublings in sorted(sizes.items()):
+                if pool:
+                    editor.enlarge_pool(pool, doublings, in_own_range=has_equal_parts)
+                else:
+                    editor.enlarge_range(doublings)
+            self._plays_left -= 1
+            title = f"trying change {PLAYS_MAX - self._plays_left} of at most {PLAYS_MAX}"
+            outcome = self._play(editor.deployment, title)
+        except RingIpamError as error:
+            self._outcome.untried[change] = error.message
+            return False
+        if outcome.violation:
+            raise _ViolationError(f"{outcome.violation}, in the trial with {edits_text(editor.edits)}")
+        self._outcome.trials.append(Trial(editor.edits, sum(outcome.refused_for_lack.values())))
+        plays.append(_Played(sizes, editor.edits, outcome))
+        self._compare_sides(change, (_best(plays) or plays[-1]).outcome)
+        return True
+
+    def _compare_sides(self, change: Change, changed: Outcome) -> None:
+        for reserve, other in zip(self._outcome.reserves, changed.reserves, strict=True):
+            if reserve.lacked:
+                helps = other.free_at_start - reserve.free_at_start > 1 + reserve.free_at_start // NOISE
+                alternative = Alternative(change, changed.iprange, changed.founders, other.free_at_start, helps)
+                reserve.alternatives = [*(kept for kept in reserve.alternatives if kept.change != change), alternative]
+
+    # ── sizes ────────────────────────────────────────────────────────────────────────────────────
+
+    def _next_sizes(self, plays: list[_Played]) -> Sizes | None:
+        """None if the smallest sizes are known, or if a pool has no size that is enough."""
+        # The last play must not end the search without any advice.
+        plays_left = self._plays_left if self._plays_left > 1 or _best(plays) else 0
+        sizes = {}
+        for pool in {pool for played in plays for pool in (*played.sizes, *played.outcome.refused_for_lack)}:
+            results = [self._result(played, pool) for played in plays]
+            if is_hopeless(results, self._ample(pool)):
+                return None
+            sizes[pool] = next_size(results, self._ample(pool), plays_left)
+        return None if any(played.sizes == sizes for played in plays) else sizes
+
+    def _result(self, played: _Played, pool: str) -> Result:
+        doublings = played.sizes.get(pool, 0)
+        fullness = [self._peak(pool) / (self._unchanged.subnet(pool).size << doublings)]
+        for reserve in played.outcome.reserves:
+            if reserve.pool == pool and (needed := _needed(reserve)):
+                owned = reserve.free_at_start + reserve.running_at_start
+                fullness.append(needed / owned if owned else inf)
+        return Result(doublings, played.outcome.refused_for_lack.get(pool, 0), max(fullness))
+
+    def _ample(self, pool: str) -> int:
+        """The size at which the share of one host is twice what a whole side needs, if the pool has shares."""
+        needed = max(map(_needed, self._dry(pool)), default=self._peak(pool))
+        addresses = 2 * SHARES_PER_MEMBER * len(self._deployment.loads) * max(SHARE_MIN, needed) + self._peak(pool)
+        if not pool:
+            whole = self._unchanged.subnet("").range
+            addresses += sum(subnet.size for subnet in self._subnets.values() if whole.covers(subnet.range))
+        return min(max(1, self._doublings(pool, addresses)), self._unchanged.most_doublings(pool))
+
+    def _size_for_equal_parts(self, pool: str) -> int:
+        hosts = len(self._deployment.hosts)
+        sides = (_needed(reserve) * hosts / len(reserve.hosts) for reserve in self._dry(pool))
+        return min(self._doublings(pool, max([self._peak(pool), *sides])), self._ample(pool))
+
+    def _doublings(self, pool: str, addresses: float) -> int:
+        return ceil(log2(max(1, addresses / self._unchanged.subnet(pool).size)))
+
+    def _dry(self, pool: str) -> list[Reserve]:
+        return [reserve for reserve in self._outcome.reserves if reserve.pool == pool and reserve.lacked]
+
+    def _peak(self, pool: str) -> float:
+        """About the most containers that all hosts run in a pool."""
+        if pool not in self._peaks:
+            deployment = self._deployment
+            self._peaks[pool] = Use(deployment, list(deployment.loads), pool, 0).peak(deployment.duration_ms)
+        return self._peaks[pool]
+
+
+def _needed(reserve: Reserve) -> int:
+    return reserve.running_at_start + reserve.free_at_start - reserve.fewest_free + reserve.lacked
+
+
+def _best(plays: list[_Played]) -> _Played | None:
+    enough = (played for played in plays if not played.outcome.refused_for_lack)
+    return min(enough, key=lambda played: sum(played.sizes.values()), default=None)
+
+
+def _advice(plays: list[_Played]) -> Advice | None:
+    best = _best(plays)
+    if best is None:
+        return None
+    halves = {(pool, doublings - 1) for pool, doublings in best.sizes.items() if doublings}
+    if not halves:
+        return Advice(best.edits, None)
+    too_small = {(pool, played.sizes.get(pool, 0)) for played in plays for pool in played.outcome.refused_for_lack}
+    return Advice(best.edits, "too small" if halves <= too_small else "unknown")

@@ -6,14 +6,16 @@ from collections.abc import Iterator, Sequence
 
 from ringipam.core.ownership.fairshare import SHARE_MAX
 from ringipam.model.counts import count_text
-from sim.play.outcome import DELAYED_MS, Alternative, Healing, Outcome, Refusal, Reserve
+from sim.play.edits import edits_text
+from sim.play.outcome import DELAYED_MS, INTERRUPTED, Healing, Outcome, Refusal, Reserve, Trial
 from sim.play.roster import NAMED_MAX
 from sim.play.site import AGREE_MS_MAX
 from sim.play.times import HOUR_MS, time_text
 
 HEADINGS = ("from", "to", "what happens", "side", "served", "delayed", "refused", "longest wait")
 TEXT_COLUMNS = 4
-CHANGES = {"iprange": "A larger range", "founders": "Forming the ring together"}
+CHANGES = {"iprange": "A larger range", "pool": "A larger pool", "founders": "Forming the ring together"}
+HALF_SIZE = {"too small": " Half the size is not enough.", "unknown": " A smaller size may be enough too.", None: ""}
 DIP = 0.75
 """A side that had less than this part of what was left came closer to running dry than its end shows."""
 DAY_MS = 24 * HOUR_MS
@@ -21,9 +23,9 @@ DAY_MS = 24 * HOUR_MS
 
 def in_words(outcome: Outcome) -> str:
     table = _aligned([HEADINGS, *rows(outcome)])
-    sides = [explained(outcome, reserve) for reserve in outcome.reserves]
-    paragraphs = (setting(outcome), summary(outcome), table, *sides, *details(outcome))
-    return "\n\n".join("\n".join(lines) for lines in paragraphs)
+    sides = [explained(reserve) for reserve in outcome.reserves]
+    paragraphs = (setting(outcome), summary(outcome), table, *sides, *details(outcome), advice(outcome))
+    return "\n\n".join("\n".join(lines) for lines in paragraphs if lines)
 
 
 def setting(outcome: Outcome) -> list[str]:
@@ -71,15 +73,14 @@ def rows(outcome: Outcome) -> Iterator[tuple[str, ...]]:
             when = "", "", ""  # only the first row of a phase has its times
 
 
-def explained(outcome: Outcome, reserve: Reserve) -> list[str]:
-    """How long the addresses of a side lasted, and what would give it more."""
+def explained(reserve: Reserve) -> list[str]:
+    """How long the addresses of a side lasted, or would last."""
     free = f"{reserve.free_at_start} free {'address' if reserve.free_at_start == 1 else 'addresses'}"
     where = f" in the pool {reserve.pool}" if reserve.pool else ""
     when = f"from {time_text(reserve.from_ms)} to {time_text(reserve.until_ms)}"
     lines = [f"The side {reserve.side} was cut off {when}, and began with {free}{where}."]
     if reserve.lasted_ms is not None:
-        lines.append(f"It ran dry after {time_text(reserve.lasted_ms)}, and lacked {reserve.lacked}.")
-        return lines + _advice(outcome, reserve)
+        return [*lines, f"It ran dry after {time_text(reserve.lasted_ms)}, and lacked {reserve.lacked}."]
     return [*lines, _forecast(reserve)]
 
 
@@ -89,9 +90,15 @@ def _forecast(reserve: Reserve) -> str:
         left += f", but only {reserve.fewest_free} at the worst moment"
     if reserve.has_lost_hosts:
         return f"{left}. Some of its hosts were down or gone by then, so there is no forecast."
-    if reserve.would_last_ms is None:
-        return f"{left}. It ran no more containers at the end than at the beginning."
-    return f"{left}. At its average rate, it would run dry {_roughly(reserve.would_last_ms)} after the split began."
+    going_on = f"{left}. If the split went on,"
+    if reserve.would_last_ms is not None:
+        return f"{going_on} it would run dry {_roughly(reserve.would_last_ms)} after the split began."
+    if not reserve.would_peak_at and reserve.forecast == "never runs dry":
+        return f"{going_on} it would never run dry, as it runs no containers."
+    level = f"its use stays at about {count_text(reserve.would_peak_at or 0, 'container')} or less"
+    if reserve.forecast == "close":
+        return f"{going_on} it might run dry: {level}, but that is about all that it has."
+    return f"{going_on} it would never run dry: {level}."
 
 
 def _roughly(ms: int) -> str:
@@ -104,35 +111,37 @@ def _roughly(ms: int) -> str:
     return f"about {time_text(ms)}"
 
 
-def _advice(outcome: Outcome, reserve: Reserve) -> list[str]:
-    tried = {alternative.change: alternative for alternative in reserve.alternatives}
-    lines = [_tried(reserve, alternative) for alternative in tried.values()]
-    lines += [f"{CHANGES[change]} was not tried: {why}." for change, why in outcome.untried.items()]
-    is_open = outcome.partial or outcome.violation or outcome.untried
-    if is_open or any(alternative.helps for alternative in tried.values()):
+def advice(outcome: Outcome) -> list[str]:
+    """What the trials have shown. Empty if there was no reason for a trial."""
+    if outcome.partial or (outcome.violation and not outcome.trials):
+        return []
+    if not outcome.refused_for_lack:
+        has_run_dry = any(reserve.lacked for reserve in outcome.reserves)
+        return ["No start was refused for lack of an address, so the sizes are just enough."] if has_run_dry else []
+    lines = [f"{_refused(sum(outcome.refused_for_lack.values()))} for lack of an address."]
+    lines += map(_tried, outcome.trials)
+    for change, why in outcome.untried.items():
+        was_tried = outcome.trials and why == INTERRUPTED and change != "founders"
+        lines.append(f"{CHANGES[change]} was not tried{' further' if was_tried else ''}: {why}.")
+    if outcome.advice is not None:
+        return [*lines, f"Advice: set {edits_text(outcome.advice.edits)}.{HALF_SIZE[outcome.advice.half_size]}"]
+    if outcome.violation or INTERRUPTED in outcome.untried.values():
         return lines
-    if "iprange" not in tried:
-        lines.append("No larger range is possible here.")
-    if "founders" not in tried:
-        lines.append("All hosts that the run begins with are founders already.")
-    return ["Neither a larger range nor all hosts as founders helps this side.", *lines]
+    verdict = "Nothing that was played is enough." if outcome.trials else "No change could be played."
+    lines.append(f"{verdict} Start fewer containers, or keep the hosts in reach of each other.")
+    dry = (reserve for reserve in outcome.reserves if reserve.lacked)
+    if any(alternative.free_at_start == SHARE_MAX for reserve in dry for alternative in reserve.alternatives):
+        lines.append(f"The share of a host that joins has at most {SHARE_MAX} addresses.")
+    return lines
 
 
-def _tried(reserve: Reserve, alternative: Alternative) -> str:
-    is_range = alternative.change == "iprange"
-    setting = f"a /{alternative.iprange.partition('/')[2]}" if is_range else "all hosts as founders"
-    result = f"with {setting}, this side begins with {alternative.free_at_start}"
-    change = CHANGES[alternative.change]
-    if alternative.helps:
-        missing = reserve.free_at_start + reserve.lacked - alternative.free_at_start
-        verdict = f"still {missing} too few" if missing > 0 else "enough"
-        return f"{change} helps: {result}, which is {verdict}."
-    why = ""
-    if is_range and reserve.pool:
-        why = " A pool keeps its size in a larger range: try a larger pool in the plan."
-    elif is_range and reserve.free_at_start + reserve.running_at_start >= SHARE_MAX // 2:
-        why = f" The share of a host that joins has at most {SHARE_MAX} addresses."
-    return f"{change} does not help: {result}.{why}"
+def _tried(trial: Trial) -> str:
+    verdict = f"not enough, {trial.refused_for_lack} refused" if trial.refused_for_lack else "enough"
+    return f"Played again with {edits_text(trial.edits)}: {verdict}."
+
+
+def _refused(starts: int) -> str:
+    return "1 start was refused" if starts == 1 else f"{starts} starts were refused"
 
 
 def details(outcome: Outcome) -> list[list[str]]:

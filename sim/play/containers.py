@@ -11,7 +11,7 @@ from operator import countOf
 
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.core.rng import Rng
-from ringipam.errors import DaemonUnreachableError, NotFoundError, RingIpamError
+from ringipam.errors import DaemonUnreachableError, NoSpaceError, NotFoundError, RingIpamError
 from sim.checkers import Checker
 from sim.play.deployment import Deployment
 from sim.play.outcome import DELAYED_MS, Phase, Refusal, Side
@@ -49,6 +49,8 @@ class Containers(Checker):
         self._starting: dict[str, dict[str, _Start]] = {host: {} for host in hosts}
         self._running: dict[str, dict[str, str]] = {host: {} for host in hosts}
         """Host → id → pool."""
+        self._stops_ms: dict[str, int] = {}
+        """Id → when its lifetime ends."""
         self._ended: dict[str, dict[str, None]] = {host: {} for host in hosts}
         """Ids that may still have a lease."""
         self._unserved: dict[tuple[str, str], set[str]] = {
@@ -61,6 +63,8 @@ class Containers(Checker):
         self.refusals: dict[str, Refusal] = {}
         self.refused: Counter[str] = Counter()
         """By host."""
+        self.refused_for_lack: Counter[str] = Counter()
+        """By pool."""
         self._refused_in: Counter[tuple[str, str]] = Counter()
         """By host and pool."""
         self._pools = {host: _in_turns(hosts[host].pools, site.world.stream(f"pools of {host}")) for host in hosts}
@@ -78,6 +82,15 @@ class Containers(Checker):
 
     def running_on(self, hosts: Sequence[str], pool: str) -> int:
         return sum(countOf(self._running[host].values(), pool) for host in hosts)
+
+    def stops_on(self, hosts: Sequence[str], pool: str) -> list[int | None]:
+        """When each running container stops; None if it never does."""
+        running = (entry for host in hosts for entry in self._running[host].items())
+        return [self._stops_ms.get(holder) for holder, used in running if used == pool]
+
+    def is_on(self, host: str) -> bool:
+        """Whether containers start on a host, and its daemon runs."""
+        return host in self._on and self.world.hosts[host].up
 
     def refused_on(self, hosts: Sequence[str], pool: str) -> int:
         return sum(self._refused_in[host, pool] for host in hosts)
@@ -130,6 +143,7 @@ class Containers(Checker):
         start.request = self.world.ask(host, Allocate(holder, None, self._deployment.timeout_ms, pool=pool))
 
     def _stop(self, host: str, holder: str) -> None:
+        del self._stops_ms[holder]
         if holder in self._running[host]:
             del self._running[host][holder]
             self._ended[host][holder] = None
@@ -181,12 +195,15 @@ class Containers(Checker):
         self._running[host][holder] = start.pool
         self.most = max(self.most, sum(map(len, self._running.values())))
         if lifetime_ms := self._deployment.loads[host].lifetime_ms:
+            self._stops_ms[holder] = self._site.now_ms + lifetime_ms
             self.world.loop.after(lifetime_ms, self._stop, host, holder)
 
     def _refuse(self, host: str, start: _Start, error: RingIpamError) -> None:
         self._side(host, start).refused += 1
         self.refused[host] += 1
         self._refused_in[host, start.pool] += 1
+        if isinstance(error, NoSpaceError) or "holders" in error.details:  # or the search for space took too long
+            self.refused_for_lack[start.pool] += 1
         self.refusals.setdefault(error.code, Refusal(error.code, host, start.at_ms, error.message)).count += 1
         self._note_if_dry(host, start)
 

@@ -116,6 +116,8 @@ class Load:
     """The containers of one host."""
 
     rates: tuple[Rate, ...]
+    usual_per_minute: float
+    """The rate while no event sets another."""
     lifetime_ms: int
     """0 if containers never stop."""
     pools: Mapping[str, float]

@@ -9,7 +9,7 @@ from msgspec import Struct
 DELAYED_MS = 1_000
 """A start that waits longer for its address is delayed."""
 
-Change = Literal["iprange", "founders"]
+Change = Literal["iprange", "pool", "founders"]
 
 
 class Side(Struct):
@@ -36,13 +36,37 @@ INTERRUPTED = "interrupted"
 
 
 class Alternative(Struct):
-    """What a side has when its split begins, if one key of the file is changed."""
+    """What a side has when its split begins, in the best trial of one kind of change."""
 
     change: Change
     iprange: str
     founders: int
     free_at_start: int
     helps: bool
+
+
+class Edit(Struct):
+    """A value to write into the file of the deployment, or into its address plan."""
+
+    file: Literal["deployment", "plan"]
+    key: str
+    """As in TOML, such as `pool.web.cidr`."""
+    value: int | str | list[str] | dict[str, int | str]
+
+
+class Trial(Struct):
+    """One more play of the whole file, with changes."""
+
+    edits: list[Edit]
+    refused_for_lack: int
+
+
+class Advice(Struct):
+    """The edits of a trial in which no start was refused for lack of an address."""
+
+    edits: list[Edit]
+    half_size: Literal["too small", "unknown"] | None
+    """What the plays say about half of each size. None if no size grows."""
 
 
 class Reserve(Struct):
@@ -64,11 +88,15 @@ class Reserve(Struct):
     lasted_ms: int | None = None
     """From the beginning of the split until the side ran dry. None if it did not."""
     would_last_ms: int | None = None
-    """The same at the rate at which containers took addresses. None if the side ran dry, lost hosts or did not grow."""
+    """The same if the split went on. None unless `forecast` is "runs dry"."""
+    forecast: Literal["runs dry", "never runs dry", "close"] | None = None
+    """If the split went on, with the same hosts and the load of the file. None if the side ran dry or lost hosts."""
+    would_peak_at: int | None = None
+    """The most containers that would run from the end of the split on. None without a forecast or such a limit."""
     lacked: int = 0
     """With so many more free addresses at the start, all containers would have got one."""
     alternatives: list[Alternative] = []
-    """Tried only for a side that ran dry."""
+    """Only for a side that ran dry, if starts were refused."""
     free: list[int] = []
     """At each sample of the whole run."""
     refused: list[int] = []
@@ -133,3 +161,8 @@ class Outcome(Struct):
     samples: list[Sample]
     untried: dict[Change, str] = {}
     """A change whose trial did not end → why not."""
+    refused_for_lack: dict[str, int] = {}
+    """Pool → its starts that were refused for lack of an address, if there were any."""
+    trials: list[Trial] = []
+    advice: Advice | None = None
+    """None if no start lacked an address, or no trial was enough."""

@@ -1,4 +1,4 @@
-"""Plays a deployment from its beginning to its end, and tries what would help a side that has run dry."""
+"""Plays a deployment from its beginning to its end, and again with changes if starts lacked addresses."""
 
 from __future__ import annotations
 
@@ -7,13 +7,12 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from ringipam.errors import RingIpamError
 from sim.checkers import Violation
-from sim.play import alternatives
+from sim.play.alternatives import Search
 from sim.play.containers import Containers
 from sim.play.deployment import Deployment
 from sim.play.operator import Operator
-from sim.play.outcome import INTERRUPTED, Outcome, Phase, Reserve, Sample, Side
+from sim.play.outcome import Outcome, Phase, Sample, Side
 from sim.play.reserves import watch_sides
 from sim.play.site import AGREE_MS_MAX, LOOK_MS, Site
 
@@ -33,40 +32,29 @@ def play(deployment: Deployment, seed: int, progress: Progress = no_progress) ->
 
     Raises RingIpamError if the hosts refuse the address plan, and KeyboardInterrupt while they form the ring.
     """
-    outcome = _Player(deployment, seed, progress).play()
-    dry = [reserve for reserve in outcome.reserves if reserve.lacked]
-    if dry and not outcome.partial and not outcome.violation:
-        _try_all(alternatives.trials(deployment, dry), seed, outcome, progress)
+    player = _Player(deployment, seed, progress)
+    outcome = player.play()
+    subnets = player.subnets
+    del player
+    if outcome.refused_for_lack and not outcome.partial and not outcome.violation:
+        Search(deployment, subnets, outcome, partial(_play_again, seed, progress)).run()
     return outcome
 
 
-def _try_all(trials: list[alternatives.Trial], seed: int, outcome: Outcome, progress: Progress) -> None:
-    for number, trial in enumerate(trials):
-        try:
-            _try(trial, seed, outcome.reserves, progress)
-        except RingIpamError as error:
-            outcome.untried[trial.change] = error.message
-        except KeyboardInterrupt:
-            outcome.untried |= {unfinished.change: INTERRUPTED for unfinished in trials[number:]}
-            return
-        except Violation as error:
-            outcome.violation = f"{_what(error)}, in the trial with {trial.title}"
-            return
+def play_once(deployment: Deployment, seed: int) -> Outcome:
+    """As `play`, but without trials and advice."""
+    return _Player(deployment, seed, no_progress).play()
 
 
-def _try(trial: alternatives.Trial, seed: int, reserves: list[Reserve], progress: Progress) -> None:
-    """Play a changed deployment until the splits begin, and note what the sides that ran dry have then."""
-
+def _play_again(seed: int, progress: Progress, deployment: Deployment, title: str) -> Outcome:
     def trying(task: str, done: int, total: int) -> None:
-        progress(f"trying {trial.title}: {task}", done, total)
+        progress(f"{title}: {task}", done, total)
 
     gc.collect()  # or the last world would still take memory
-    until_ms = max(reserve.from_ms for reserve in reserves if reserve.lacked)
-    player = _Player(trial.deployment, seed, trying)
-    player.run_until(until_ms, until_ms)
-    for reserve, watch in zip(reserves, player.watches, strict=True):
-        if reserve.lacked:
-            reserve.alternatives.append(trial.judge(reserve, watch.reserve.free_at_start))
+    outcome = _Player(deployment, seed, trying).play()
+    if outcome.partial:
+        raise KeyboardInterrupt
+    return outcome
 
 
 class _Player:
@@ -84,9 +72,10 @@ class _Player:
             networks=deployment.networks,
             joined=partial(progress, "forming the ring"),
         )
+        self.subnets = site.subnets()
         self._phases = _phases(deployment)
         self._containers = Containers(site, deployment, self._phases)
-        self.watches = watch_sides(site, deployment, self._containers)
+        self._watches = watch_sides(site, deployment, self._containers)
         self._operator = Operator(site, self._containers, deployment.events, deployment.duration_ms)
         self._containers.begin()  # last, so that an event comes before a start of the same millisecond
         self._samples: list[Sample] = []
@@ -106,15 +95,16 @@ class _Player:
         self._sample()
         for number in range(1, SAMPLES + 1):
             if (at_ms := duration_ms * number // SAMPLES) > self._site.now_ms:
-                self.run_until(at_ms, duration_ms)
+                self._run_until(at_ms)
                 self._sample()
         # The last starts get their answers, and the last events their time to heal.
         self._run_while(lambda: self._containers.waiting, self._deployment.timeout_ms + AGREE_MS_MAX)
         self._run_while(lambda: bool(self._operator.unhealed), AGREE_MS_MAX)
 
-    def run_until(self, end_ms: int, total_ms: int) -> None:
+    def _run_until(self, end_ms: int) -> None:
         """Let time pass. The events at `end_ms` take place too."""
         site = self._site
+        total_ms = self._deployment.duration_ms
         for at_ms in (*range(site.now_ms + STEP_MS, end_ms, STEP_MS), end_ms):
             site.world.run_for(at_ms - site.now_ms)
             site.world.forget_past()
@@ -123,7 +113,7 @@ class _Player:
     def _run_while(self, condition: Callable[[], bool], limit_ms: int) -> None:
         end_ms = self._site.now_ms + limit_ms
         while self._site.now_ms < end_ms and condition():
-            self.run_until(self._site.now_ms + LOOK_MS, self._deployment.duration_ms)
+            self._run_until(self._site.now_ms + LOOK_MS)
 
     def _sample(self) -> None:
         """Count the free addresses, and the refusals since the last sample."""
@@ -134,7 +124,7 @@ class _Player:
             sample.free[name] = sample.free.get(name, 0) + free
         self._samples.append(sample)
         self._add_refusals(sample)
-        for watch in self.watches:
+        for watch in self._watches:
             watch.sample()
 
     def _add_refusals(self, sample: Sample) -> None:
@@ -153,7 +143,7 @@ class _Player:
             if self._samples[-1].at_ms < played_ms:
                 self._sample()
         self._add_refusals(self._samples[-1])
-        for watch in self.watches:
+        for watch in self._watches:
             watch.end()
             watch.count_refusals()
         sides = [side for phase in phases for side in phase.sides]
@@ -173,13 +163,14 @@ class _Player:
             refused=counts["refused"],
             most_containers=containers.most,
             phases=phases,
-            reserves=[watch.reserve for watch in self.watches if watch.has_begun],
+            reserves=[watch.reserve for watch in self._watches if watch.has_begun],
             ran_dry_ms=dict(sorted(containers.ran_dry_ms.items(), key=lambda entry: entry[1])),
             refusals=list(containers.refusals.values()),
             healings=self._operator.healings,
             expect=dict(deployment.expect),
             unmet=[key for key, most in deployment.expect.items() if counts[key] > most],
             samples=self._samples,
+            refused_for_lack=dict(containers.refused_for_lack),
         )
 
 

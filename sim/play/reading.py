@@ -80,7 +80,7 @@ def load(path: Path) -> Deployment:
     networks = read_networks(top, ranges)
     pools = _pools(top, roster, pool_names(plan, networks, ranges))
     loads = {
-        host: Load(rates_of(host, rates[host], events, duration_ms), lifetimes[host], pools[host])
+        host: Load(rates_of(host, rates[host], events, duration_ms), rates[host], lifetimes[host], pools[host])
         for host in roster.group_of
     }
     timeout_ms = top.get("timeout", lambda value: round(check_timeout(_length(value) / 1_000) * 1_000), TIMEOUT_MS)

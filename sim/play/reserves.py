@@ -9,8 +9,11 @@ addresses last for 10 minutes, and the side lacks 200.
 
 from __future__ import annotations
 
+from math import inf
+
 from sim.play.containers import Containers
 from sim.play.deployment import Deployment, Isolation
+from sim.play.forecast import Use
 from sim.play.outcome import Reserve
 from sim.play.site import LOOK_MS, Site
 
@@ -36,6 +39,7 @@ class ReserveWatch:
         self._has_ended = False
         self._peers_at_start: set[str] = set()
         self._site = site
+        self._deployment = deployment
         self._containers = containers
         self._users = [host for host in isolation.hosts if pool in deployment.loads[host].pools]
         site.world.loop.after(isolation.from_ms, self._begin)
@@ -65,10 +69,29 @@ class ReserveWatch:
         reserve.free_at_end = self._free()
         reserve.fewest_free = min(reserve.fewest_free, reserve.free_at_end)
         reserve.has_lost_hosts = not self._peers_at_start <= self._site.running_among(reserve.hosts)
-        taken = self._containers.running_on(self._users, reserve.pool) - reserve.running_at_start
-        if reserve.lasted_ms is None and taken > 0 and not reserve.has_lost_hosts:
-            passed_ms = reserve.until_ms - reserve.from_ms
-            reserve.would_last_ms = passed_ms + passed_ms * reserve.free_at_end // taken
+        if reserve.lasted_ms is None and not reserve.has_lost_hosts:
+            self._forecast()
+
+    def _forecast(self) -> None:
+        reserve = self.reserve
+        hosts = list(filter(self._containers.is_on, self._users))
+        stops_ms = self._containers.stops_on(hosts, reserve.pool)
+        addresses = len(stops_ms) + reserve.free_at_end
+        for host in hosts:
+            lifetime_ms = self._deployment.loads[host].lifetime_ms
+            stop_ms = reserve.until_ms + lifetime_ms if lifetime_ms else None
+            stops_ms += [stop_ms] * self._containers.waiting_on([host], reserve.pool)
+        use = Use(self._deployment, hosts, reserve.pool, reserve.until_ms, stops_ms)
+        peak = use.peak()
+        if peak < inf:
+            reserve.would_peak_at = round(peak)
+        if peak + use.margin <= addresses:
+            reserve.forecast = "never runs dry"
+        elif (dry_ms := use.exceeds_at_ms(addresses)) is not None and peak - use.margin > addresses:
+            reserve.forecast = "runs dry"
+            reserve.would_last_ms = dry_ms - reserve.from_ms
+        else:
+            reserve.forecast = "close"
 
     def _begin(self) -> None:
         self.has_begun = True

@@ -193,10 +193,10 @@ class Site:
         spans = next(filter(None, (self._issuable(user, pool) for user in self._running(users))), [])
         return sum(peer.space.count(*span) for peer in self._running(hosts) for span in spans)
 
-    def subnet_of(self, pool: str) -> Cidr | None:
-        """The subnet of a pool; None if no running host knows the pool."""
-        known = (peer.planned.pools.all for peer in self._running(list(self.world.hosts)))
-        return next((pools[pool].subnet for pools in known if pool in pools), None)
+    def subnets(self) -> dict[str, Cidr]:
+        """The subnet of each pool, as a running host knows it."""
+        peer = next(self._running(list(self.world.hosts)))
+        return {name: pool.subnet for name, pool in peer.planned.pools.all.items()}
 
     def running_among(self, names: Sequence[str]) -> set[str]:
         """The peers of these hosts that run now."""

@@ -25,7 +25,7 @@ from sim.play.answer import in_words
 from sim.play.chart import page
 from sim.play.containers import Containers
 from sim.play.outcome import Outcome
-from sim.play.player import play
+from sim.play.player import play, play_once
 from sim.play.reading import load
 from sim.play.site import Site
 from sim.play.times import parse_ms
@@ -52,7 +52,7 @@ def saved(text: str, *events: str) -> str:
 
 
 def played(*events: str, text: str = SMALL) -> Outcome:
-    outcome = play(load(Path(saved(text, *events))), 1)
+    outcome = play_once(load(Path(saved(text, *events))), 1)
     assert outcome.violation is None
     return outcome
 

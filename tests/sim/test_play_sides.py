@@ -1,4 +1,4 @@
-"""The answer of `play` explains each side of a split: how long its addresses last, and what would give it more."""
+"""The answer of `play` explains each side of a split: how long its addresses last, or would last."""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from ringipam.errors import NotReadyError
 from sim.play.answer import in_words
 from sim.play.chart import page
 from sim.play.outcome import Outcome
-from sim.play.player import play
+from sim.play.player import play_once
 from sim.play.reading import load
 from sim.play.roster import Roster
 
@@ -22,7 +21,6 @@ starts_per_minute = { a = 6, b = 30 }
 duration = "1m"
 event = [{ at = "0s", split = ["b"] }]
 """
-NEITHER = "Neither a larger range nor all hosts as founders helps this side."
 
 
 @pytest.fixture(autouse=True)
@@ -32,13 +30,13 @@ def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 def played(text: str) -> Outcome:
     Path("my.toml").write_text(text)
-    outcome = play(load(Path("my.toml")), 1)
+    outcome = play_once(load(Path("my.toml")), 1)
     assert outcome.violation is None
     return outcome
 
 
-def with_burst(setting: str, starts: int, before: str = "") -> Outcome:
-    events = f'{before}{{ at = "5s", split = ["b"] }}, {{ at = "6s", burst = {starts}, on = "b" }}'
+def with_burst(setting: str, starts: int) -> Outcome:
+    events = f'{{ at = "5s", split = ["b"] }}, {{ at = "6s", burst = {starts}, on = "b" }}'
     return played(f'{setting}\nduration = "15s"\nevent = [{events}]\n')
 
 
@@ -55,23 +53,6 @@ def test_a_side_lasts_as_long_as_arithmetic_says_and_lacks_the_rest() -> None:
     assert rich.would_last_ms == rich.free_at_start * 5_000
 
 
-@pytest.mark.parametrize(
-    ("error", "why"), [(KeyboardInterrupt(), "interrupted"), (NotReadyError("no ring formed"), "no ring formed")]
-)
-def test_a_trial_that_does_not_end_gives_no_advice_and_keeps_the_answer(error: BaseException, why: str) -> None:
-    def end_the_trials(task: str, done: int, total: int) -> None:
-        if task.startswith("trying"):
-            raise error
-
-    Path("my.toml").write_text(STEADY.replace('"0s"', '"2s"'))
-
-    said = in_words(play(load(Path("my.toml")), 1, end_the_trials))
-
-    assert f"A larger range was not tried: {why}." in said
-    assert NEITHER not in said
-    assert "PARTIAL" not in said
-
-
 def test_a_refused_container_is_not_missed_after_its_lifetime() -> None:
     outcome = played(STEADY.replace('"1m"', '"3m"\nlifetime = "40s"\ntimeout = "1s"'))
 
@@ -84,7 +65,7 @@ def test_a_side_whose_containers_do_not_grow_gets_no_forecast() -> None:
     outcome = played(STEADY.replace("a = 6, b = 30", "a = 6"))
 
     assert outcome.reserves[1].would_last_ms is None
-    assert "It ran no more containers at the end than at the beginning." in in_words(outcome)
+    assert "it would never run dry, as it runs no containers." in in_words(outcome)
 
 
 def test_a_side_that_nearly_ran_dry_says_so() -> None:
@@ -110,37 +91,7 @@ def test_a_side_lasts_through_other_events_and_ends_when_it_is_split_again() -> 
     assert sides == [("a", 0, 20), ("b", 0, 60), ("a-1", 20, 30), ("a-2", 20, 30), ("a", 30, 60)]
 
 
-def test_following_the_advice_serves_all_starts() -> None:
-    setting = 'iprange = "10.32.0.0/22"\nhosts = { a = 3, b = 1 }\nfounders = 1'
-    outcome = with_burst(setting, 100)
-
-    larger, founded = outcome.reserves[1].alternatives
-    assert outcome.refused == outcome.reserves[1].lacked == 100 - outcome.reserves[1].free_at_start
-    assert re.search(r"A larger range helps: with a /21, .* enough\.\nForming .* helps: .* enough", in_words(outcome))
-    assert with_burst(setting.replace("10.32.0.0/22", larger.iprange), 100).refused == 0
-    assert with_burst(setting.replace("founders = 1", f"founders = {founded.founders}"), 100).refused == 0
-
-
-def test_a_larger_range_is_not_advised_to_a_host_with_the_largest_share() -> None:
-    said = in_words(with_burst('iprange = "10.32.0.0/12"\nhosts = { a = 2, b = 1 }\nfounders = 1', 4_100))
-
-    assert "A larger range does not help: with a /11, this side begins with 4096. The share of a host" in said
-    assert "Forming the ring together helps" in said
-    assert NEITHER not in said
-
-
-def test_neither_helps_a_host_that_joins_a_large_range_later() -> None:
-    joining = '{ at = "0s", join = { b = 1 } }, '
-
-    outcome = with_burst('iprange = "10.32.0.0/12"\nhosts = { a = 2 }\nfounders = 1', 4_100, joining)
-
-    poor = outcome.reserves[1]
-    assert (poor.free_at_start, poor.lacked) == (4_096, 4)
-    assert [(tried.change, tried.helps) for tried in poor.alternatives] == [("iprange", False), ("founders", False)]
-    assert NEITHER in in_words(outcome)
-
-
-def test_a_pool_is_counted_by_itself_and_does_not_grow_with_the_range() -> None:
+def test_a_pool_is_counted_by_itself() -> None:
     Path("plan.toml").write_text('[pool.edge]\ncidr = "10.32.0.128/25"\nhosts = ["b-1"]\n')
     setting = 'iprange = "10.32.0.0/24"\nhosts = { a = 1, b = 2 }\nplan = "plan.toml"\npool = { b-1 = "edge" }'
 
@@ -149,8 +100,7 @@ def test_a_pool_is_counted_by_itself_and_does_not_grow_with_the_range() -> None:
     pool = next(reserve for reserve in outcome.reserves if reserve.pool)
     assert [(reserve.side, reserve.pool) for reserve in outcome.reserves] == [("a", ""), ("b", "edge"), ("b", "")]
     assert (pool.free_at_start, pool.lacked) == (126, 4), "b-2 may not use the pool, but passes on its part"
-    assert [tried.helps for tried in pool.alternatives] == [False]
-    assert re.search(rf"in the pool edge\.\n.*\n{NEITHER}\n.*A pool keeps its size", in_words(outcome))
+    assert "free addresses in the pool edge." in in_words(outcome)
 
 
 def test_each_side_has_a_chart_with_a_scale_of_its_own() -> None:
@@ -158,8 +108,8 @@ def test_each_side_has_a_chart_with_a_scale_of_its_own() -> None:
 
     charts = page(outcome, "my.toml").split("<h2>Side ")[1:]
 
-    tops = [re.findall(r'text-anchor="end">([\d,]+)<', chart)[-1] for chart in charts]
-    assert tops == ["1,500,000", "5,000"]
+    tops = [re.findall(r'text-anchor="end">([^<]+)<', chart)[-1] for chart in charts]
+    assert tops == ["1.5M", "5,000"]
 
 
 def test_the_label_of_a_side_counts_the_hosts_of_the_groups_that_it_leaves_out() -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from sim.play.answer import in_words
 from sim.play.outcome import Outcome
-from sim.play.player import play
+from sim.play.player import play, play_once
 from sim.play.reading import load
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -22,7 +22,7 @@ BLOCKS = dict(re.findall(r"^```(\w+)\n(.*?)^```", (DOCS / "simulate.md").read_te
 
 @cache
 def played(path: Path) -> Outcome:
-    outcome = play(load(path), 1)
+    outcome = play_once(load(path), 1)
     assert outcome.violation is None
     return outcome
 
@@ -36,7 +36,7 @@ def test_the_file_of_the_tutorial_gives_the_answer_that_it_shows() -> None:
     sample = SAMPLES / "rack-alone.toml"
 
     assert tomllib.loads(BLOCKS["toml"]) == tomllib.loads(sample.read_text())
-    assert without_figures(BLOCKS["console"].partition("\n")[2]) == without_figures(in_words(played(sample)))
+    assert without_figures(BLOCKS["console"].partition("\n")[2]) == without_figures(in_words(play(load(sample), 1)))
 
 
 def test_the_test_of_the_tutorial_passes() -> None:
@@ -70,7 +70,7 @@ def test_a_zone_runs_dry_during_its_rush_as_the_page_says() -> None:
     assert zone.lasted_ms is not None
     assert 40 < zone.lasted_ms / 60_000 < 80
     assert zone.free_at_start + zone.lacked == pytest.approx(3 * (60 + 2 * 40) - 30, abs=10)
-    assert [tried.helps for tried in zone.alternatives] == [True, True]
+    assert (others.forecast, others.would_peak_at) == ("never runs dry", pytest.approx(6 * 60, abs=6))
 
 
 def test_a_rolling_reboot_disturbs_no_other_host() -> None:
