@@ -128,7 +128,7 @@ def test_a_whole_block_of_a_pool_can_be_allocated_and_none_of_another() -> None:
 
     assert inside(block, "10.0.0.0/26")
     for number in range(5):
-        other = refusal(world, "h2", AllocateBlock(f"b{number}", 26, None, 5_000), NoSpaceError)
+        other = answer(world, "h2", AllocateBlock(f"b{number}", 26, None, 5_000), may_fail=NoSpaceError)
         assert isinstance(other, NoSpaceError) or not inside(leased(other), "10.0.0.0/25")
 
 
