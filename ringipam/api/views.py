@@ -30,7 +30,7 @@ class ShareReport(Report):
 
     range: str
     owned: int
-    free: int
+    free: Annotated[int, about("Without resting addresses and the inside of leased blocks, as in `usage`.")]
 
 
 class RangeReport(ShareReport):
@@ -80,6 +80,9 @@ class StatusReport(Report):
 @served("GET /v1/status", "status", "read", method=False)
 class ShowStatus(Request[StatusReport], frozen=True):
     """Show the state of this node."""
+
+    counts_available: bool = False
+    """Count resting addresses and the inside of blocks as free, too. For CNI's STATUS, as an ADD can get them."""
 
     is_routine = True
 

@@ -111,7 +111,6 @@ class Views(Part):
         self._defaults = defaults
         self._features = features
         self._views: dict[type[Verb], Callable[[], Answer]] = {
-            ShowStatus: self.status,
             ShowRing: self.ring,
             ShowPeers: self.peers,
             ShowConflicts: self.in_doubt,
@@ -119,15 +118,18 @@ class Views(Part):
         }
 
     def verbs(self) -> Verbs:
-        return dict.fromkeys(self._views, self._show)
+        return {ShowStatus: self._show_status, **dict.fromkeys(self._views, self._show)}
 
     def _show(self, request: int, verb: Verb) -> None:
         self.effects.reply(request, self._views[type(verb)]())
 
-    def status(self) -> StatusReport:
+    def _show_status(self, request: int, verb: ShowStatus) -> None:
+        self.effects.reply(request, self.status(counts_available=verb.counts_available))
+
+    def status(self, *, counts_available: bool = False) -> StatusReport:
         obstacle = self._obstacles.of_default()
         state, reason = self._state(obstacle)
-        ranges = list(map(self._own_share, self.ranges.all))
+        ranges = [self._own_share(cidr, counts_available) for cidr in self.ranges.all]
         counted = self._of_default(ranges)
         return StatusReport(
             peer=NameReport(*_name(self.me)),
@@ -177,15 +179,19 @@ class Views(Part):
         found = (lease for span in pools for lease in self.register.held_within(*span))
         return sum(is_device(lease) and lease.host == self.settings.name for lease in found)
 
-    def _own_share(self, cidr: Cidr) -> RangeReport:
+    def _own_share(self, cidr: Cidr, counts_available: bool) -> RangeReport:
         owned = sum(owned.size for owned in self.possession.possessed(*cidr.range))
-        free = dict(self.table.available())[cidr.start]
-        state = self.pools.closed.get(cidr, UNSET)
-        return RangeReport(str(cidr), owned, free, self._usage.free_of(cidr), state)
+        if counts_available:
+            free = dict(self.table.available())[cidr.start]
+            range_free = self._usage.available_in(cidr)
+        else:
+            free = self._usage.free_here(cidr)
+            range_free = free + self._usage.free_elsewhere(cidr)
+        return RangeReport(str(cidr), owned, free, range_free, self.pools.closed.get(cidr, UNSET))
 
     def _share(self, cidr: Cidr, member: Member) -> ShareReport:
         owned = self.possession.ring.owners(*cidr.range).get(member.peer, 0)
-        return ShareReport(str(cidr), owned, min(owned, member.free_in(cidr)))
+        return ShareReport(str(cidr), owned, self._usage.free_at(member, cidr))
 
     def _of_default(self, shares: list[S]) -> list[S]:
         """Sums count the default ranges only, as an IPv6 range would hide a full IPv4 range."""
@@ -213,7 +219,7 @@ class Views(Part):
             default = [cidr for cidr in self.ranges.all if self._is_default(cidr)]
             own = dict(self.table.available())  # these free addresses lie in blocks, or in another subnet
             has_space_left = not default or (
-                not self.pools.all and any(self._usage.free_of(cidr) > own[cidr.start] for cidr in default)
+                not self.pools.all and any(self._usage.available_in(cidr) > own[cidr.start] for cidr in default)
             )
             state: NodeState = "electing" if has_space_left else "no_space"
             return state, obstacle

@@ -94,7 +94,7 @@ def _pools(host: str, usage: Mapping[str, Any]) -> Iterator[Metric]:
         "ringipam_pool_addresses", "Addresses of this node by pool.", labels=["pool", "cidr", "state"]
     )
     full = GaugeMetricFamily(
-        "ringipam_pool_full_in_hours", "When a pool will be full at the rate of the last hour.", labels=["pool", "cidr"]
+        "ringipam_pool_full_in_hours", "When a pool will be full if its steady growth goes on.", labels=["pool", "cidr"]
     )
     for area in usage["usage"]:
         where = [area["pool"], area["cidr"]]

@@ -154,6 +154,17 @@ async def test_status_of_a_network_of_ipv6_does_not_ask_for_free_addresses_of_ip
         assert (await cni("STATUS", network)).done
 
 
+async def test_status_counts_the_inside_of_a_block_although_it_is_not_shown_as_free(tmp_path: Path) -> None:
+    network = conf("1.1.0", ipam={"subnet": "10.1.0.0/25"})
+    async with open_host(tmp_path, iprange=("10.1.0.0/24",)) as cni:
+        for holder in "ab":
+            await cni.node.allocate(holder, block=25)
+
+        assert (await cni.node.status())["range_free"] == 0
+        assert (await cni("STATUS", network)).done
+        assert (await cni("ADD", network)).done
+
+
 async def test_status_is_50_if_pools_cover_the_default_subnet(tmp_path: Path) -> None:
     async with open_host(tmp_path, iprange=("10.1.0.0/24",)) as cni:
         await cni.node.allocate("x")

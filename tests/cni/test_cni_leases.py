@@ -383,7 +383,7 @@ class Saying:
 
     async def ask(self, verb: Verb) -> Answer:
         answer = await self._node.ask(verb)
-        return {**as_json(answer), **self._status} if verb == ShowStatus() else answer
+        return {**as_json(answer), **self._status} if isinstance(verb, ShowStatus) else answer
 
 
 NOTHING_YET = [{"range": IPRANGE, "owned": 0, "free": 0, "range_free": 0}]

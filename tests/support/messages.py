@@ -160,7 +160,7 @@ tunnels = st.builds(Tunnel, counts, st.integers(0, 65_535), digests, two, two, s
 positions = st.none() | st.builds(Position, words, counts, numbers)
 figures = st.dictionaries(widths, widths, max_size=4).map(lambda free: tuple(sorted(free.items())))
 spans = some(extents(Range))
-usages = some(st.builds(AreaUsage, st.builds(Cidr, widths, st.integers(0, 128)), widths, widths, widths, widths))
+usages = some(st.builds(AreaUsage, st.builds(Cidr, widths, st.integers(0, 128)), *[widths] * 5))
 members = st.builds(
     Member,
     peer_ids,

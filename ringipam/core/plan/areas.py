@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from ringipam.core.ownership.ranges import Ranges
 from ringipam.core.plan.pools import Pools
-from ringipam.core.ring.intervals import difference
+from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.wire.members import AreaUsage
 from ringipam.model.address import Cidr, Range
 from ringipam.model.closed import RETIRED, Closed
@@ -47,6 +47,7 @@ class Areas:
         self._seen: Mapping[str, Pool] = {}
         self._of_pools: dict[str, Area] = {}
         self._of_ranges: list[Area] | None = None
+        self._issuable: dict[Cidr, tuple[Range, ...]] = {}
 
     def all(self) -> list[Area]:
         return self.with_pools(self._pools.all)
@@ -59,17 +60,27 @@ class Areas:
         found = [*self._of_ranges, *map(self._of_pool, names)]
         return sorted(found, key=lambda area: (area.cidr.start, area.cidr.prefix_len, area.pool))
 
+    def issuable_in(self, range_: Cidr) -> tuple[Range, ...]:
+        """The addresses of a range and its pools that some host may issue."""
+        self._forget_changed()
+        if range_ not in self._issuable:
+            pieces = (piece for area in self.all() for piece in area.issuable if piece.start in range_.range)
+            self._issuable[range_] = tuple(merged(sorted(pieces)))
+        return self._issuable[range_]
+
     def _forget_changed(self) -> None:
         pools = self._pools.all
         if self._frame != (frame := (self._ranges.reserved, dict(self._pools.closed))):
             self._frame = frame
             self._of_pools = {}
+            self._issuable = {}
             self._of_ranges = None
         if self._seen is not pools:
             self._of_pools = {
                 name: area for name, area in self._of_pools.items() if pools.get(name) is self._seen[name]
             }
             self._of_ranges = None
+            self._issuable = {}
             self._seen = pools
 
     def _rests(self) -> Iterator[Area]:
@@ -108,9 +119,9 @@ def cut_down(room: int, *counts: int) -> list[int]:
 def fitted(usage: AreaUsage, issuable: int, reserved: int) -> AreaUsage:
     """Cut a host's figures down to the `issuable` and `reserved` addresses that it owns now.
 
-    Free addresses are cut first, as a host grants them first.
+    Free addresses are cut first, as a host grants them first. The addresses of strangers are not free in the result.
     """
     surely_reserved = max(usage.leased_reserved, usage.leased - issuable)  # it may have owned more then
     in_reserved = min(surely_reserved, usage.leased, reserved)
     leased, resting, free = cut_down(issuable, usage.leased - in_reserved, usage.resting, usage.free)
-    return AreaUsage(usage.cidr, leased + in_reserved, resting, free, in_reserved)
+    return AreaUsage(usage.cidr, leased + in_reserved, resting, max(0, free - usage.strangers), in_reserved)

@@ -102,7 +102,7 @@ class Glances(Part):
 
     def _glance(self, number: int) -> Glance:
         usage = self._peer.usage
-        shares = self._shares(usage.with_idle(), self._spares())
+        shares = self._shares(usage.here(), self._spares())
         hours = usage.own_share_lasts_h()
         minutes = 0 if hours is None else min(COUNT_MAX, max(1, round(hours * 60)))
         linked = self._peer.links.neighbours()

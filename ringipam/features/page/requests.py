@@ -38,7 +38,7 @@ class HostReport(Report):
     state: Annotated[HostState, about("`silent`: it has just stopped to answer. `down`: it counts as dead.")]
     down_s: Annotated[int | None, about("For how long this host has not reached it.")]
     ranges: list[HostShareReport]
-    full_in_hours: Annotated[float | None, about("When it must ask others for addresses, at the last hour's rate.")]
+    full_in_hours: Annotated[float | None, about("When it will have leased all that it owns of a range or pool.")]
     copies: int | None
     copies_wanted: int | None
     version: Annotated[str, about("Empty if it has never answered.")]

@@ -6,6 +6,8 @@ from typing import Any
 
 import trio
 
+from ringipam.api.request import as_json
+from ringipam.api.views import ShowStatus
 from ringipam.errors import OutOfRangeError, RingIpamError
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.closed import closed_ranges
@@ -14,7 +16,7 @@ from ringipam.runtimes.cni.bridges import kept_first
 from ringipam.runtimes.cni.call import NetworkConfig
 from ringipam.runtimes.cni.errors import LIMITED_CONNECTIVITY, UNAVAILABLE, CniError
 from ringipam.runtimes.cni.ranges import Ipam, RangeSet, read_sets, uses_default
-from ringipam.server.questions import status_of, subnets_in
+from ringipam.server.questions import subnets_in
 
 STATUS_S = 2.0
 NO_DEFAULT = ("electing", "no_space")
@@ -25,7 +27,7 @@ async def check_node(leases: Attachments, network: NetworkConfig, ipam: Ipam) ->
     """Raise CniError 50 or 51 if the node cannot issue an address of every set, and 7 if the ranges are wrong."""
     try:
         with trio.fail_after(STATUS_S):
-            status = await status_of(leases.asker)
+            status = as_json(await leases.asker.ask(ShowStatus(counts_available=True)))
             closed = closed_ranges(status["ranges"])
             if closed and not uses_default(ipam, read_sets(network, ipam, subnets_in(status))):
                 closed = ()

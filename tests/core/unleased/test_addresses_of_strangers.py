@@ -16,7 +16,7 @@ from ringipam.api.cluster import Apply, Resolve
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
-from ringipam.api.views import ShowConflicts, ShowStatus
+from ringipam.api.views import ShowConflicts, ShowStatus, ShowUsage
 from ringipam.core.settings import name_of
 from ringipam.core.unleased.address_reports import HAD_MS, OWN
 from ringipam.core.unleased.addresses import AGAIN_MS, AHEAD, SILENT_MS, VALID_MS
@@ -344,6 +344,8 @@ def test_a_range_that_is_full_of_strangers_says_so() -> None:
 
     status: Any = network.solo.answer(ShowStatus())
     assert status["ranges"][0]["free"] == 0
+    [area] = network.solo.answer(ShowUsage(is_local=True))["usage"]
+    assert (area["leased"], area["free"]) == (0, 0)
 
 
 def test_a_range_whose_free_addresses_lie_in_a_block_is_shown_as_full() -> None:

@@ -7,12 +7,14 @@ from support.holders import leased
 from support.verbs import answer
 from support.worlds import allocate, world_of
 
+from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, Release
 from ringipam.api.views import ShowUsage
 from ringipam.errors import RequestError
 from ringipam.features.page.glances import REFRESH_MS
 from ringipam.features.page.requests import Find, ShowHosts, ShowMap
 from ringipam.model.address import parse_cidr
+from ringipam.model.plan import Plan, Pool
 
 RANGE = "10.0.0.0/16"
 
@@ -205,3 +207,20 @@ def test_a_host_says_when_its_share_will_be_used_up():
 
     assert found["h1"]["full_in_hours"] is None
     assert found["h2"]["full_in_hours"] == pytest.approx(found["h2"]["ranges"][0]["free"] / 60, rel=0.2)
+
+
+def test_no_growing_host_lasts_longer_than_its_pool():
+    world = world_of(hosts=2, address_range="10.0.0.0/16")
+    answer(world, "h1", Apply(Plan({"db": Pool("10.0.127.0/24")})))
+    world.run_for(2_000)
+    for minute in range(11):
+        answer(world, "h1", Allocate(f"slow{minute}", None, 5_000, pool="db"))
+        for number in range(8):
+            answer(world, "h2", Allocate(f"fast{minute}-{number}", None, 5_000, pool="db"))
+        world.run_for(60_000)
+
+    [area] = [area for area in answer(world, "h1", ShowUsage())["usage"] if area["pool"] == "db"]
+    found = hosts(world)
+
+    assert found["h1"]["full_in_hours"] == area["full_in_hours"] == 0.3
+    assert found["h2"]["full_in_hours"] <= 0.3
