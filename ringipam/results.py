@@ -327,7 +327,7 @@ class HostDict(TypedDict):
     """For how long this host has not reached it."""
     ranges: list[HostShareDict]
     full_in_hours: float | None
-    """When it must ask others for addresses, at the last hour's rate."""
+    """When it will have leased all that it owns of a range or pool."""
     copies: int | None
     copies_wanted: int | None
     version: str
@@ -490,6 +490,7 @@ class ShareDict(TypedDict):
     range: str
     owned: int
     free: int
+    """Without resting addresses and the inside of leased blocks, as in `usage`."""
 
 
 class PeerDict(TypedDict):
@@ -760,6 +761,7 @@ class RangeDict(TypedDict):
     range: str
     owned: int
     free: int
+    """Without resting addresses and the inside of leased blocks, as in `usage`."""
     range_free: int
     state: NotRequired[Literal["draining", "retired"]]
     """Only for a range that the cluster is leaving."""
