@@ -1,4 +1,4 @@
-"""The generated parts of the manual are current, and the pages that the source names exist.
+"""The manual is within its budget, its generated parts are current, and the pages that the source names exist.
 
 `make docs` checks the links between pages.
 """
@@ -17,6 +17,14 @@ from ringipam.api.request import OPERATIONS
 from ringipam.cli import build_parser
 
 ROOT = Path(__file__).parents[1]
+WORDS_MAX = 115_000
+
+
+def test_the_readme_and_the_manual_are_within_their_budget_of_words() -> None:
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
+    words = sum(len(page.read_text().split()) for page in pages)
+
+    assert words <= WORDS_MAX, "delete mended caveats, and what another page or a message already says"
 
 
 @pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "podman")
