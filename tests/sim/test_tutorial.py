@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shutil
+import subprocess
+import sys
 import tomllib
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -39,11 +42,17 @@ def test_the_file_of_the_tutorial_gives_the_answer_that_it_shows() -> None:
     assert without_figures(BLOCKS["console"].partition("\n")[2]) == without_figures(in_words(play(load(sample), 1)))
 
 
-def test_the_test_of_the_tutorial_passes() -> None:
-    names: dict[str, Any] = {}
-    exec(BLOCKS["python"], names)
+@pytest.mark.feature("networks")
+def test_the_tests_of_the_platform_pass_as_the_page_shows_them(tmp_path: Path) -> None:
+    shutil.copy(DOCS / "examples/sandbox_platform.py", tmp_path)
+    tests = Path(shutil.copy(DOCS / "examples/test_sandbox_platform.py", tmp_path))
+    command = [sys.executable, "-m", "pytest", "-q", "--basetemp=temporary", tests.name]
+    without_plugins = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
 
-    names["test_a_host_that_is_cut_off_uses_only_its_own_addresses"]()
+    done = subprocess.run(command, cwd=tmp_path, env=without_plugins, capture_output=True, text=True, check=False)
+
+    assert done.stdout.splitlines()[-1].startswith("2 passed in "), done.stdout
+    assert BLOCKS["python"] == tests.read_text()
 
 
 def test_a_rack_lasts_for_about_four_minutes() -> None:
