@@ -41,6 +41,8 @@ REMOVED = {
     ),
 }
 """What was removed on purpose. The changelog gives the replacements. Empty this set after a release."""
+ALWAYS_REFUSED = "`ringipam_sim.Host.connect_guest", "`ringipam_sim.Host.disconnect_guest"
+"""In the release before, these took any arguments and only raised. Empty this too after a release."""
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +65,9 @@ def surfaces(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Surface]:
 @pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "setup", "page")
 @pytest.mark.parametrize("release", with_features([LATEST]))
 def test_programs_find_all_that_was_not_removed_on_purpose(surfaces: dict[str, Surface], release: str) -> None:
-    assert set(lost(surfaces[release], surfaces["today"])) == {f"`{name}` is gone" for name in REMOVED}
+    losses = {loss for loss in lost(surfaces[release], surfaces["today"]) if not loss.startswith(ALWAYS_REFUSED)}
+
+    assert losses == {f"`{name}` is gone" for name in REMOVED}
 
 
 @pytest.mark.parametrize(
