@@ -224,7 +224,7 @@ class RangeStateDict(TypedDict):
 
 class HitsDict(TypedDict):
     leases: list[LeaseDict]
-    """At most 20; first those whose id is the text."""
+    """At most 20: first those whose id is the text, oldest first."""
     matches: int
     """How many there are in all."""
     copied: list[CopyDict]
@@ -331,13 +331,15 @@ class HostDict(TypedDict):
     copies: int | None
     copies_wanted: int | None
     version: str
-    """Empty if it has never answered."""
+    """Empty if it is not known."""
     hears: list[int] | None
     """The hosts, by index, with which it has a link that works."""
     age_s: int | None
     """Of its last answer, from which `hears`, `copies` and `version` are."""
     ranges_age_s: int | None
     """Of the counts in `ranges`; null if that is not known."""
+    leases: int | None
+    """Without spare addresses. A block is one lease. null if not known."""
 
 
 class NetworkUseDict(TypedDict):
@@ -357,6 +359,8 @@ class HostsDict(TypedDict):
     refresh_s: float
     """The other hosts are asked this often at most."""
     networks: list[NetworkUseDict]
+    has_ring: bool
+    """If false, `hosts` are this host and the linked hosts without a ring."""
 
 
 class ObstaclesDict(TypedDict):
@@ -482,6 +486,9 @@ class OverviewDict(TypedDict):
     rows: list[RowDict]
     unreachable: list[str]
     """Hosts whose leases are missing, as they cannot be reached."""
+    copied: list[CopyDict]
+    leases: NotRequired[list[LeaseDict]]
+    """With `name`: up to 100 leases, oldest first."""
 
 
 class ShareDict(TypedDict):
@@ -702,6 +709,8 @@ class ExplanationDict(TypedDict):
     """Only for a range that the cluster is leaving."""
     name: NotRequired[str]
     """The name that is leased with the address."""
+    rests_s: NotRequired[int]
+    """How long an address without a lease still rests."""
 
 
 class GuestDict(TypedDict):

@@ -108,7 +108,8 @@ if "page" in FEATURES:
     cells = st.builds(page.Cell, st.integers(0, 1023), *[widths] * 5)
     shares = some(st.builds(page.Share, blocks, *[widths] * 4))
     uses = st.builds(page.Use, counts, widths)
-    census = st.none() | st.builds(page.Census, some(uses), some(st.builds(page.InNetwork, widths, counts, counts)))
+    networks = some(st.builds(page.InNetwork, widths, counts, counts))
+    census = st.none() | st.builds(page.Census, some(uses), networks, st.none() | st.builds(page.Total, counts))
     BODIES |= {
         **{kind: st.builds(kind, counts) for kind in (page.GlanceQuery, page.Knock, page.Knocked)},
         page.Glance: st.builds(

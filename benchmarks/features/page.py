@@ -192,6 +192,7 @@ def measure(options: argparse.Namespace) -> Iterator[Figure]:
         open_site(Path(directory)) as site,
         open_browser(site.hosts[0]) as browser,
     ):
+        site.form()
         site.fill()
         page = open_page(browser)
         page.wait_for_timeout(10_000)  # the hosts copy the new leases

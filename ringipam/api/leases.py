@@ -1,13 +1,14 @@
 """The requests about leases, and their answers. Their methods are written out in ringipam.api.interface."""
 
 from collections.abc import Awaitable, Callable, Mapping
+from heapq import nsmallest
 from typing import Annotated, Literal, NamedTuple, Self
 
 from msgspec import UNSET, DecodeError, Meta, Struct, UnsetType, convert, field, json
 from msgspec.structs import replace
 
 from ringipam.api.fields import DryRun, Labels, PoolName, Text, Time, Timeout, own_labels
-from ringipam.api.overview import overview
+from ringipam.api.overview import GROUPED, LISTED_MAX, candidates, overview
 from ringipam.api.request import Answer, Ask, Json, Outer, Report, Request, Verb, about, served
 from ringipam.errors import RequestError
 from ringipam.model.address import Address, Cidr, Network, Range, parse_interface, parse_listed, parse_subnet
@@ -32,6 +33,7 @@ SUBNETS_MAX = 64
 HOLDER = "The holder of the lease. The same id and subnet get the same lease."
 NewHolder = Annotated[str, Outer(HOLDER, check_new_holder, name="id")]
 Age = Annotated[float, Meta(ge=0, le=OLDER_THAN_S_MAX)]
+Skipped = Annotated[int, Meta(ge=0)]
 Unreachable = Annotated[list[str], about("Hosts whose leases are missing, as they cannot be reached.")]
 Unreached = Annotated[
     list[str],
@@ -436,6 +438,14 @@ class RowReport(Report, kw_only=True):
 class OverviewReport(Report):
     rows: list[RowReport]
     unreachable: Unreachable
+    copied: list[CopyReport]
+    leases: Annotated[list[LeaseReport], about("With `name`: up to 100 leases, oldest first.")] | UnsetType = UNSET
+
+
+def _check_skip(count: int) -> int:
+    if count < 0:
+        raise RequestError(f"skip is 0 or more, not {count}")
+    return count
 
 
 @served("GET /v1/overview", "overview", "read")
@@ -443,11 +453,23 @@ class ShowOverview(Request[OverviewReport], frozen=True):
     """Sum up the leases of all hosts, as `ringipam list --by` does."""
 
     by: Annotated[Literal["user", "machine", "class", "host"], Outer("What each row is about.")] = "user"
+    older_than_s: Annotated[
+        float, Outer("Only leases that are at least this old, in seconds.", check_age, Age, parameter="older_than")
+    ] = 0.0
+    name: Annotated[str, Outer("Only the row of this user, machine, class or host, with its leases.")] = ""
+    skip: Annotated[int, Outer("With `name`: leave out so many of the oldest leases.", _check_skip, Skipped)] = 0
 
     async def send(self, ask: Callable[[Verb], Awaitable[Answer]]) -> OverviewReport:
-        found = await ask(Leases(cluster=True))
+        where = check_filter(candidates(self.by, self.name))
+        found = await ask(Leases(cluster=True, where=where, older_than_ms=round(self.older_than_s * 1000)))
         assert isinstance(found, LeaseList)
-        return OverviewReport(convert(overview(found.leases, self.by), list[RowReport]), list(found.unreachable))
+        leases = [lease for lease in found.leases if not self.name or GROUPED[self.by](lease) == self.name]
+        rows = convert(overview(leases, self.by), list[RowReport])
+        report = OverviewReport(rows, list(found.unreachable), [CopyReport(*copy) for copy in found.copied])
+        if self.name:
+            oldest = nsmallest(self.skip + LISTED_MAX, leases, key=lambda lease: (lease.since, lease.lease))
+            report.leases = list(map(LeaseReport.of, oldest[self.skip :]))
+        return report
 
     is_routine = True
 

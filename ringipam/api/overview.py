@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ringipam.model.lease import USER, Lease, machine_of
+from ringipam.model.lease import EVERY_LEASE, MACHINE, USER, Lease, LeaseFilter, machine_of
 from ringipam.model.times import time_text
 
+LISTED_MAX = 100
 SEEN = ("user", "machine")
 """The classes whose addresses can be unused. Other leases end with their use."""
 GROUPED: dict[str, Callable[[Lease], str]] = {
@@ -16,6 +17,15 @@ GROUPED: dict[str, Callable[[Lease], str]] = {
     "class": lambda lease: lease.class_,
     "host": lambda lease: lease.host,
 }
+
+
+def candidates(by: str, name: str) -> LeaseFilter:
+    """Return which leases can be in the rows, or in the row `name`. The hosts need not send their other leases."""
+    if by == "user":
+        return LeaseFilter(class_=USER)
+    if by == "machine":
+        return LeaseFilter(id=f"{MACHINE}:*")
+    return LeaseFilter(class_=name) if by == "class" else EVERY_LEASE
 
 
 def overview(leases: Iterable[Lease], by: str) -> list[dict[str, Any]]:

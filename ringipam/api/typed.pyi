@@ -245,10 +245,19 @@ class AsyncMethods:
     async def networks(self) -> results.NetworksDict:
         """Show the networks, and the hosts that are left out of them."""
 
-    async def overview(self, by: Literal["user", "machine", "class", "host"] = "user") -> results.OverviewDict:
+    async def overview(
+        self,
+        by: Literal["user", "machine", "class", "host"] = "user",
+        older_than: float = 0.0,
+        name: str = "",
+        skip: int = 0,
+    ) -> results.OverviewDict:
         """Sum up the leases of all hosts, as `ringipam list --by` does.
 
-        :param by: What each row is about."""
+        :param by: What each row is about.
+        :param older_than: Only leases that are at least this old, in seconds.
+        :param name: Only the row of this user, machine, class or host, with its leases.
+        :param skip: With `name`: leave out so many of the oldest leases."""
 
     async def peers(self) -> results.PeersDict:
         """Return the other members, as in `ringipam peers --json`."""
@@ -813,10 +822,19 @@ class BlockingMethods:
     def networks(self) -> results.NetworksDict:
         """Show the networks, and the hosts that are left out of them."""
 
-    def overview(self, by: Literal["user", "machine", "class", "host"] = "user") -> results.OverviewDict:
+    def overview(
+        self,
+        by: Literal["user", "machine", "class", "host"] = "user",
+        older_than: float = 0.0,
+        name: str = "",
+        skip: int = 0,
+    ) -> results.OverviewDict:
         """Sum up the leases of all hosts, as `ringipam list --by` does.
 
-        :param by: What each row is about."""
+        :param by: What each row is about.
+        :param older_than: Only leases that are at least this old, in seconds.
+        :param name: Only the row of this user, machine, class or host, with its leases.
+        :param skip: With `name`: leave out so many of the oldest leases."""
 
     def peers(self) -> results.PeersDict:
         """Return the other members, as in `ringipam peers --json`."""

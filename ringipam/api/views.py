@@ -203,6 +203,7 @@ class ExplanationReport(Report):
     used_by: Annotated[str, about("The group, host, device or route that has it without a lease.")] | UnsetType = UNSET
     range_state: RangeState = UNSET
     name: Annotated[str, about("The name that is leased with the address.")] | UnsetType = UNSET
+    rests_s: Annotated[int, about("How long an address without a lease still rests.")] | UnsetType = UNSET
 
 
 @served("GET /v1/why", "why", "read")

@@ -377,7 +377,10 @@ class Views(Part):
         return any(cidr.range.intersect(source.subnet.range) for source in self.ranges.default)
 
     def _health(self) -> HealthReport:
-        states = [member.health for member in self.members.present() if member.peer != self.me]
+        hosts = list(self.members.present())
+        if not self.possession.cluster:
+            hosts += self._links.newcomers()
+        states = [member.health for member in hosts if member.peer != self.me]
         return HealthReport(*map(states.count, (Health.ALIVE, Health.SUSPECT, Health.DEAD)))
 
     def ring(self) -> RingReport:
@@ -400,8 +403,7 @@ class Views(Part):
 
     def peers(self) -> PeersReport:
         shown = []
-        newcomers = [self._links.member(peer) for peer in self._links.without_ring() if peer not in self.members]
-        for member in sorted([*self.members.all(), *newcomers]):
+        for member in sorted([*self.members.all(), *self._links.newcomers()]):
             if member.peer == self.me or (member.standing.gone and not member.address):
                 continue
             is_linked = self._links.link_to(member.peer) is not None

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from ringipam.errors import ForbiddenError, NotReadyError, RequestError
 from ringipam.model.config import Config, is_loopback, parse_endpoint
 from ringipam.node import tls
-from ringipam.server.api import UNAUTHORIZED, refuse_path
+from ringipam.server.api import refuse_path
 from ringipam.server.callers import STRANGER, TRUSTED, Caller, Hooks
 from ringipam.server.connection import Handler
 from ringipam.server.http import TEXT, Request, Response
@@ -29,6 +29,7 @@ from ringipam.server.sessions import Sessions
 TOKEN_LENGTH_MIN = 16
 TOKENS_MAX = 4
 SESSION = "/session"
+UNKNOWN_TOKEN = "the daemon does not know this token: it is wrong, or was revoked"
 OTHER_PAGE = Response(HTTPStatus.BAD_REQUEST, b"other web pages are not served\n", TEXT)
 
 
@@ -101,7 +102,7 @@ class _Guard:
                 response = await self._handler(request, self._caller(request, access, is_own))
         except (ForbiddenError, NotReadyError) as error:
             return refuse_path(request.path, error)
-        if response is UNAUTHORIZED:
+        if response.status == HTTPStatus.UNAUTHORIZED:
             self._hooks.count_unauthorized()
         return response
 
@@ -143,7 +144,8 @@ class _Guard:
         headers = ["Cache-Control: no-store"]
         if request.method == "POST":
             if caller is None:
-                return UNAUTHORIZED
+                reason = self._hooks.why_invalid(token) or UNKNOWN_TOKEN
+                return Response(HTTPStatus.UNAUTHORIZED, f"{reason}\n".encode(), TEXT)
             headers.append(self._sessions.begin(request, token, secure=access.context is not None))
         elif request.method == "DELETE":
             headers.append(self._sessions.end(request))

@@ -60,6 +60,8 @@ class Hooks:
 
     With this hook, every request over TCP needs a token.
     """
+    why_invalid: Callable[[bytes], str] = lambda _token: ""
+    """Says why `find_caller` has refused a token, or returns "" if the token is not known."""
     record: Callable[[Call], None] | None = None
     """Called for each request of a known caller to a route, also if it was refused."""
     count_unauthorized: Callable[[], None] = lambda: None

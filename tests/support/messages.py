@@ -310,6 +310,8 @@ BODIES: dict[type, st.SearchStrategy[Any]] = {
         some(leases()),
         some(st.builds(PastLease, lease_ids, ids, words, words, words)),
         some(peer_ids),
+        rests_ms=counts,
+        rests_strictly=st.booleans(),
     ),
     LeasePage: st.builds(LeasePage, counts, some(leases()), lease_ids),
     RecallQuery: st.builds(RecallQuery),

@@ -10,8 +10,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain
+from math import ceil
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import LeaseReport
@@ -176,6 +178,8 @@ class Explaining(Part):
         is_of_group = query.address in self.planned.group_at
         is_unsure = bool(self.history.fenced) or (self.history.unconfirmed and self.history.trusts_from_ms is None)
         found = AddressFound(query.number, leases, past, tuple(sorted(unready)), is_in_doubt, is_of_group, is_unsure)
+        if rests := self.table.resting(query.address, query.address + 1):
+            found = replace(found, rests_ms=max(0, rests[0].until - self.effects.now), rests_strictly=rests[0].strict)
         if asker == self.me:
             self._inquiries.answered(asker, found)
         else:
@@ -209,6 +213,8 @@ class Explaining(Part):
             for line in answer.past
         }
         past = sorted(lines.values(), key=lambda line: (line.lease, line.since, line.until))
+        owners_answer = inquiry.answers.get(owner)
+        rests_ms = owners_answer.rests_ms if owners_answer and not leases else 0
         self._requests.answer(
             request,
             ExplanationReport(
@@ -217,7 +223,7 @@ class Explaining(Part):
                 pool=self.pools.of(address) or None,
                 owner=name_of(owner) or None,
                 leases=list(map(LeaseReport.of, leases)),
-                free=None if leases else self._why_free(address, owner, inquiry.answers.get(owner)),
+                free=None if leases else self._why_free(address, owner, owners_answer),
                 waits_for=sorted(map(name_of, unready)) if is_group_ending else [],
                 past=[PastLeaseReport(*line) for line in past],
                 missing=sorted(map(self.members.title, {*inquiry.silent, *silent})),
@@ -225,6 +231,7 @@ class Explaining(Part):
                 used_by=UNSET if leases else (self._user(address) or UNSET),
                 range_state=self.pools.closed.get(within, UNSET) if within else UNSET,
                 name=(self._names.at and self._names.at(address)) or UNSET,
+                rests_s=ceil(rests_ms / 1000) or UNSET,
             ),
         )
 
@@ -268,17 +275,18 @@ class Explaining(Part):
         if address not in where.issuable:
             return f"it is an end of {where}, which is never issued"
         if (ended := self.holders.offered_to_another(address, "")) is None:
-            return self._outlook(address, owner, "may issue it")
-        outlook = self._outlook(address, owner, "may issue it after its rest")
+            return self._outlook(address, owner, owners_answer, "may issue it")
+        outlook = self._outlook(address, owner, owners_answer, "may issue it after its rest")
         return f"but {removed_machine(ended.lease)} may still use it by DHCP; {outlook}"
 
-    def _outlook(self, address: int, owner: str, may_issue: str) -> str:
+    def _outlook(self, address: int, owner: str, owners_answer: AddressFound | None, may_issue: str) -> str:
         """Say when a free address can be issued, and by which host. `may_issue` follows the name of another owner."""
-        rest = next(iter(self.table.resting(address, address + 1)), None) if owner == self.me else None
-        rests = f"it rests for {age_text(max(0, rest.until - self.effects.now) / 1000)}" if rest is not None else ""
+        rests = ""
         claimable = "it can only be claimed"
-        if rest is not None and rest.strict:
-            claimable = f"{rests}, and can only be claimed"
+        if owners_answer is not None and owners_answer.rests_ms:
+            rests = f"it rests for {age_text(owners_answer.rests_ms / 1000)}"
+            if owners_answer.rests_strictly:
+                claimable = f"{rests}, and can only be claimed"
         pool = self.pools.all.get(self.pools.of(address))
         if pool is not None and not pool.managed:
             return f"its pool is not managed: {claimable}"
@@ -289,9 +297,11 @@ class Explaining(Part):
             return f"it is kept for {need}: {claimable}"
         if pool is not None and not pool.admits(self.members.tags(owner)):
             return f"only hosts with the tag {' or '.join(pool.hosts)} issue it, and one of them will get it"
+        if rests:
+            return f"{rests} before it is issued again"
         if owner != self.me:
             return f"{name_of(owner)} {may_issue}" if owner else "its owner is not known yet"
-        return f"{rests} before it is issued again" if rests else "this host may issue it"
+        return "this host may issue it"
 
 
 def _with_space_before_state(past: PastLease) -> PastLease:

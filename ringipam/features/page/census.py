@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from ringipam.core.part import Part
 from ringipam.core.plan.networks import CurrentNetworks
-from ringipam.features.page.messages import Census, InNetwork, Use
+from ringipam.features.page.messages import Census, InNetwork, Total, Use
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import BLOCK, CONTAINER, EXPOSED, GATEWAY, SETUP, SPARE, Lease
 from ringipam.model.networks import Networks
@@ -77,8 +77,11 @@ class OwnCensus:
         if self._places != (ranges, networks) or (commit != self._commit and now >= self._next_ms):
             book = list(part.leases.by_address())
             uses = tuple(use_of(whole.range, book) for whole in ranges)
-            self._census = Census(uses, _in_networks(networks, book))
+            lasting = part.register.held_within()
+            leases = sum(not lease.id.startswith(SPARE) for _, lease in book)
+            leases += sum(part.possession.ring.at(lease.at).owner == part.me for lease in lasting)
+            self._census = Census(uses, _in_networks(networks, book), Total(leases))
             self._places = (ranges, networks)
             self._commit = commit
-            self._next_ms = now + len(book) // LEASES_PER_MS
+            self._next_ms = now + (len(book) + len(lasting)) // LEASES_PER_MS
         return self._census

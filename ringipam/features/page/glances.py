@@ -169,13 +169,18 @@ class Glances(Part):
         self._waiting.answer_all(self._report())
 
     def _report(self) -> HostsReport:
-        self._known[self.me] = self._glance(self._rounds.last), self.effects.now
-        members = sorted([self.members.me, *(member for member in self.members.present() if member.peer != self.me)])
+        has_ring = bool(self.possession.cluster)
+        newcomers = [] if has_ring else self._peer.links.newcomers()
+        own = self._glance(self._rounds.last)
+        own = replace(own, hears=(*own.hears, *(member.peer for member in newcomers)))
+        self._known[self.me] = own, self.effects.now
+        others = (member for member in self.members.present() if member.peer != self.me)
+        members = sorted([self.members.me, *others, *newcomers])
         index = {member.peer: at for at, member in enumerate(members)}
         current = {peer: glance for peer, (glance, _) in self._known.items() if glance.number == self._rounds.last}
         heard = {*current, *(peer for glance in current.values() for peer in glance.hears)}
         ring = self.possession.ring
-        owners = {cidr: ring.owners(*cidr.range) if self.possession.cluster else {} for cidr in self.ranges.all}
+        owners = {cidr: ring.owners(*cidr.range) if has_ring else {} for cidr in self.ranges.all}
         hosts = []
         areas = list(self._peer.usage.by_area().values()) if index.keys() - current.keys() else []
         for member in members:
@@ -192,7 +197,7 @@ class Glances(Part):
             ranges = [_share(share, owners[share.range].get(peer, 0), uses.get(share.range)) for share in shares]
             hosts.append(self._host(member, self._state(member, peer in heard), ranges, age_s, index))
         changes = self.possession.ring_changes + sum(glance.commit for glance, _ in self._known.values())
-        return HostsReport(self.settings.name, hosts, changes, self._refresh_ms / 1000, self._networks())
+        return HostsReport(self.settings.name, hosts, changes, self._refresh_ms / 1000, self._networks(), has_ring)
 
     def _networks(self) -> list[NetworkUseReport]:
         networks = self._census.networks
@@ -221,7 +226,7 @@ class Glances(Part):
             self.members.title(peer), peer, state, down_s, ranges, None, None, None, "", None, None, age_s
         )
         if peer not in self._known:
-            return host
+            return replace(host, version=self._peer.links.release(member) or "")
         glance, at_ms = self._known[peer]
         return replace(
             host,
@@ -231,6 +236,7 @@ class Glances(Part):
             version=glance.version,
             hears=sorted(index[other] for other in glance.hears if other in index),
             age_s=(now - at_ms) // 1000,
+            leases=glance.census.total.leases if glance.census and glance.census.total else None,
         )
 
 

@@ -34,11 +34,17 @@ class InNetwork(NamedTuple):
     blocks: Count
 
 
+class Total(NamedTuple):
+    leases: Count
+    """Without spare addresses, and with the lasting leases of the addresses that the sender owns."""
+
+
 class Census(NamedTuple):
     ranges: Annotated[tuple[Use, ...], limits.RANGES_MAX]
     """In the order of `Glance.shares`."""
     networks: Annotated[tuple[InNetwork, ...], POOLS_MAX]
     """Without the empty ones."""
+    total: Added[Total | None] = None
 
 
 @message(62)

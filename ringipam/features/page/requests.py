@@ -41,10 +41,11 @@ class HostReport(Report):
     full_in_hours: Annotated[float | None, about("When it will have leased all that it owns of a range or pool.")]
     copies: int | None
     copies_wanted: int | None
-    version: Annotated[str, about("Empty if it has never answered.")]
+    version: Annotated[str, about("Empty if it is not known.")]
     hears: Annotated[list[int] | None, about("The hosts, by index, with which it has a link that works.")]
     age_s: Annotated[int | None, about("Of its last answer, from which `hears`, `copies` and `version` are.")]
     ranges_age_s: Annotated[int | None, about("Of the counts in `ranges`; null if that is not known.")]
+    leases: Annotated[int | None, about("Without spare addresses. A block is one lease. null if not known.")] = None
 
 
 class NetworkUseReport(Report):
@@ -61,6 +62,7 @@ class HostsReport(Report):
     changes: Annotated[int, about("Differs from the last answer if leases or owners have changed.")]
     refresh_s: Annotated[float, about("The other hosts are asked this often at most.")]
     networks: list[NetworkUseReport]
+    has_ring: Annotated[bool, about("If false, `hosts` are this host and the linked hosts without a ring.")]
 
 
 @served("GET /v1/hosts", "hosts", "read")
@@ -115,7 +117,9 @@ def _sought(text: str) -> str:
 
 
 class HitsReport(Report):
-    leases: Annotated[list[LeaseReport], about("At most 20; first those whose id is the text.")]
+    leases: Annotated[
+        list[LeaseReport], about("At most 20: first those whose id is the text, oldest first.")
+    ]
     matches: Annotated[int, about("How many there are in all.")]
     copied: list[CopyReport]
     missing: Missing

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from heapq import nsmallest
 from itertools import chain
@@ -38,8 +39,8 @@ def _matching(text: str, leases: Iterable[Lease], names: AddressNames) -> list[L
 def _best(text: str, leases: Iterable[Lease], names: AddressNames) -> list[Lease]:
     sought = text.casefold()
 
-    def rank(lease: Lease) -> tuple[bool, int, str]:
-        return sought not in (lease.id.casefold(), names.of(lease)), len(lease.id), lease.id
+    def rank(lease: Lease) -> tuple[bool, int, str, datetime]:
+        return sought not in (lease.id.casefold(), names.of(lease)), len(lease.id), lease.id, lease.since
 
     return nsmallest(HITS_MAX, leases, rank)
 

@@ -14,7 +14,7 @@ from ringipam.core.peer import Peer
 from ringipam.features.tenants.catching_up import may_miss_revocations
 from ringipam.features.tenants.confinement import Confinement
 from ringipam.features.tenants.tables import Tenant, pools_of_tenants
-from ringipam.features.tenants.tokens import FORM, digest, read_token
+from ringipam.features.tenants.tokens import FORM, Token, digest, read_token
 from ringipam.model.apart import TENANT
 from ringipam.model.plan import TOKEN, read_table
 from ringipam.server.callers import Caller
@@ -40,10 +40,17 @@ class Directory:
             self._tenants = {name: Confinement(name, pools) for name, pools in found.items()}
         return may_miss_revocations(peer)
 
+    def token(self, token_id: str, secret: str) -> Token | None:
+        """Return the token with these parts, also if it has expired."""
+        token = read_token(self._contents, TOKEN + token_id)
+        if token is None or not compare_digest(digest(bytes.fromhex(secret)), token.sha256):
+            return None
+        return token
+
     def find(self, token_id: str, secret: str, now_s: float) -> Caller | None:
         """Return the caller for the parts of a token; None if it is unknown, wrong, revoked or expired."""
-        token = read_token(self._contents, TOKEN + token_id)
-        if token is None or not compare_digest(digest(bytes.fromhex(secret)), token.sha256) or token.has_expired(now_s):
+        token = self.token(token_id, secret)
+        if token is None or token.has_expired(now_s):
             return None
         if token.tenant is None:
             return Caller(token.role, f"token:{token_id}", token.name)

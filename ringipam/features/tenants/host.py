@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from functools import partial
 
 from msgspec.structs import asdict
@@ -16,8 +17,9 @@ from ringipam.features.tenants.requests import AddToken, AuditReport, NewTokenRe
 from ringipam.features.tenants.tokens import ID_BYTES, SECRET_BYTES, digest, token_text
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, running
+from ringipam.model.times import time_text
 from ringipam.node.node import Node
-from ringipam.server.callers import Caller
+from ringipam.server.callers import Caller, Hooks
 
 PRIME_MS = 5_000
 CANNOT_CHECK = (
@@ -31,7 +33,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     host.views[AddToken] = partial(_add_token, host.node)
     host.views[ShowAudit] = _no_audit
     if config.http_shared_tokens:
-        hooks.find_caller = _finder(host.node)
+        _admit_shared_tokens(host.node, hooks)
     if not (config.audit or config.http_shared_tokens):
         yield
         return
@@ -48,7 +50,7 @@ async def open_host(host: Host) -> AsyncIterator[None]:
         audit.files.flush()
 
 
-def _finder(node: Node) -> Callable[[bytes], Caller | None]:
+def _admit_shared_tokens(node: Node, hooks: Hooks) -> None:
     from ringipam.features.tenants.directory import SHARED_TOKEN, Directory  # here, so that other daemons start sooner
 
     directory = Directory()
@@ -60,7 +62,16 @@ def _finder(node: Node) -> Callable[[bytes], Caller | None]:
             raise NotReadyError(CANNOT_CHECK)
         return directory.find(parts[1], parts[2], time.time())
 
-    return find_caller
+    def why_invalid(token: bytes) -> str:
+        """Only somebody with the right secret learns that a token has expired."""
+        parts = SHARED_TOKEN.fullmatch(token.decode("latin-1"))
+        known = directory.token(parts[1], parts[2]) if parts else None
+        if known is None or known.expires is None:
+            return ""
+        return f"the token {known.name} expired at {time_text(datetime.fromtimestamp(known.expires, UTC))}"
+
+    hooks.find_caller = find_caller
+    hooks.why_invalid = why_invalid
 
 
 async def _add_token(node: Node, wanted: AddToken) -> NewTokenReport:

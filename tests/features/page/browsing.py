@@ -6,7 +6,7 @@ import json
 import os
 import shlex
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -49,14 +49,18 @@ def send(host: Host, method: str, path: str, **body: object) -> None:
 
 
 class Site:
-    def __init__(self, lab: Lab, directory: Path) -> None:
+    def __init__(self, lab: Lab, directory: Path, options: Sequence[str]) -> None:
         self.hosts = lab.hosts
         self.token_file = directory / "token"
         self.token_file.touch(0o600)
         self.token_file.write_text(TOKEN)
-        self.options = *ALONE, "--http", "127.0.0.1:6784", "--http-read-token-file", str(self.token_file)
+        self.options = *ALONE, "--http", "127.0.0.1:6784", "--http-read-token-file", str(self.token_file), *options
         lab.launch_all(*self.options)
+
+    def form(self) -> None:
+        """Form the ring, and apply the plan."""
         send(self.hosts[0], "POST", "/v1/prime")
+        until("all have the ring", lambda: all(host.view("status")["cluster"] for host in self.hosts))
         until("the hosts know each other", lambda: all(host.alive() == 2 for host in self.hosts))
         send(self.hosts[0], "PUT", "/v1/plan", plan=PLAN)
         until("all have the plan", lambda: all(host.view("plan")["plan"] for host in self.hosts))
@@ -77,9 +81,10 @@ class Site:
 
 
 @contextmanager
-def open_site(directory: Path) -> Iterator[Site]:
+def open_site(directory: Path, *options: str) -> Iterator[Site]:
+    """The hosts have no ring until `Site.form`."""
     with Lab(directory, 3, *RANGES) as lab:
-        yield Site(lab, directory)
+        yield Site(lab, directory, options)
 
 
 @contextmanager

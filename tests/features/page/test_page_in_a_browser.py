@@ -1,4 +1,4 @@
-"""A real browser shows the page of three real daemons. The last test leaves the cluster in conflict.
+"""A real browser shows the page of three real daemons. The first test sees no ring, and the last leaves a conflict.
 
 RINGIPAM_SCREENSHOTS=docs/img also writes the pictures of docs/page.md.
 """
@@ -8,6 +8,8 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import signal
+import time
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
@@ -47,9 +49,15 @@ expect.set_options(timeout=PATIENCE_MS)
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with open_site(tmp_path_factory.mktemp("page")) as site:
+def started(tmp_path_factory):
+    with open_site(tmp_path_factory.mktemp("page"), "--http-shared-tokens") as site:
         yield site
+
+
+@pytest.fixture(scope="module")
+def site(started):
+    started.form()
+    return started
 
 
 @pytest.fixture(scope="module")
@@ -59,8 +67,8 @@ def filled(site):
 
 
 @pytest.fixture(scope="module")
-def tab(site):
-    with open_browser(site.hosts[0]) as browser:
+def tab(started):
+    with open_browser(started.hosts[0]) as browser:
         page = browser.new_page(viewport=DESKTOP)
         page.set_default_timeout(PATIENCE_MS)
         page.errors, page.urls = [], []
@@ -75,7 +83,7 @@ def tab(site):
 
 
 @pytest.fixture
-def page(site, tab):
+def loaded(started, tab):
     """A page that was just loaded. It must log no error, ask nobody else, and show the token nowhere."""
     tab.goto("about:blank")
     tab.set_viewport_size(DESKTOP)
@@ -86,8 +94,13 @@ def page(site, tab):
     assert tab.errors == []
     assert all(url.startswith(URL) for url in tab.urls)
     kept = tab.evaluate("JSON.stringify([localStorage, sessionStorage, document.getElementById('token').value])")
-    for text in tab.content(), tab.url, kept, str(tab.context.cookies()), *tab.urls, site.hosts[0].log:
+    for text in tab.content(), tab.url, kept, str(tab.context.cookies()), *tab.urls, started.hosts[0].log:
         assert TOKEN not in text
+
+
+@pytest.fixture
+def page(site, loaded):
+    return loaded
 
 
 def assert_accessible(page, themes=("dark", "light")):
@@ -122,12 +135,45 @@ def allocate(host, holder, **more):
     return json.loads(text)["address"]
 
 
+def column(page, number):
+    return page.locator(f"#lease-list tbody tr > :nth-child({number})")
+
+
+def forget_refusals(page):
+    """The browser logs each request that fails."""
+    page.errors[:] = [text for text in page.errors if not re.search("net::ERR_|status of (401|403|503)", text)]
+
+
+def test_hosts_without_a_ring_are_shown_and_status_agrees(started, loaded):
+    expect(loaded.locator("#answer-cut")).to_contain_text("All 3 hosts can be reached. They have no ring yet.")
+    expect(loaded.locator("#hosts tbody th")).to_have_text(["h1", "h2", "h3"])
+    expect(loaded.locator("#hosts tbody td:nth-child(2)")).to_contain_text(["no ring yet"] * 3)
+    expect(loaded.locator("#spoken")).to_have_text("Is all well? Not ready yet. h1 has no ring yet.")
+
+    status = started.hosts[0].view("status")
+    assert (status["cluster"], status["peers"]["alive"]) == (None, 2)
+
+
 def test_the_page_shows_the_cluster(page):
     expect(page.locator("#answer-cut")).to_contain_text("All 3 hosts can be reached")
     expect(page.locator("#hosts tbody th")).to_have_text(["h1", "h2", "h3"])
     expect(page.locator("#squares button")).to_have_count(16)
     expect(page.locator("#pools")).to_contain_text("Shop and API")
     expect(page.locator("#answer-well .big")).to_have_text("Yes")
+    expect(page.locator("#spoken")).to_have_text("Is all well? Yes.")
+
+
+def test_the_top_card_says_that_it_counts_a_range_without_its_pools(site, page):
+    send(site.hosts[0], "PUT", "/v1/plan", plan={"pool": PLAN["pool"] | {"half": {"cidr": "10.50.4.0/22"}}})
+    claims = [{"id": f"rest-{number}", "address": f"10.50.0.{number}/21"} for number in range(1, 41)]
+    send(site.hosts[0], "POST", "/v1/import", claims=claims)
+
+    expect(page.locator("#answer-full .big")).to_have_text("The rest of 10.50.0.0/21, 3 % in use")
+    expect(page.locator("#answer-full")).to_contain_text("40 of 1,023 addresses outside its pools are leased")
+    expect(page.locator("#pools tbody th").first).to_have_text("10.50.0.0/21outside its pools")
+    for claim in claims:
+        send(site.hosts[0], "DELETE", f"/v1/leases/{claim['id']}")
+    send(site.hosts[0], "PUT", "/v1/plan", plan=PLAN)
 
 
 def test_the_map_recovers_from_a_very_narrow_window(page):
@@ -199,6 +245,92 @@ def test_the_search_finds_addresses_ids_notes_and_macs(filled, page):
 
     expect(search(page, "api-")).to_have_count(20)
     expect(page.locator("#hits-note")).to_contain_text("20 of 2,600 leases")
+
+
+def test_the_oldest_of_a_users_leases_is_found_also_on_a_phone(filled, page):
+    first, second, _ = filled.hosts
+    send(second, "POST", "/v1/import", claims=[{"id": "user:ada", "address": "10.32.130.200/16"}])
+    time.sleep(1)  # leases know only the second in which they began
+    later = [{"id": "user:ada", "address": f"10.32.130.{number}/16"} for number in range(101, 124)]
+    send(second, "POST", "/v1/import", claims=[*later, {"id": f"user:{MARKUP}", "address": "10.32.130.201/16"}])
+    until("h1 knows all", lambda: len(first.view("overview")["rows"]) == 2)
+    assert not any("overview" in url for url in page.urls)
+
+    hits = search(page, "user:ada")
+    expect(hits.nth(1)).to_contain_text("10.32.130.200user:ada on h2, user, for")
+    hits.filter(has_text="show all its leases").click()
+
+    expect(column(page, 2)).to_have_text(["user:ada"] * 24)
+    expect(page.locator("#lease-list tbody tr").first).to_have_text(re.compile(r"^10.32.130.200.*userh2\d.*never seen"))
+    page.set_viewport_size(PHONE)
+    assert_fits(page)
+    page.locator("#leases").get_by_role("link", name="All").click()
+    expect(column(page, 1)).to_have_text(["ada", MARKUP])
+    expect(column(page, 2)).to_have_text(["24", "1"])
+    assert_fits(page)
+    assert_accessible(page, ["light"])
+    page.get_by_label("Filter the sums").fill("ONERROR")
+    column(page, 1).filter(has_text=MARKUP).get_by_role("link").click()
+    expect(column(page, 2)).to_have_text([f"user:{MARKUP}"])
+    assert_fits(page)
+    page.get_by_label("Age of the leases").select_option("older than a day")
+    expect(page.locator("#lease-list")).to_contain_text("No such lease is so old")
+    with Client(second.socket) as daemon:
+        daemon.release("user:ada")
+        daemon.release(f"user:{MARKUP}")
+
+
+def test_all_leases_of_a_class_can_be_turned_over(filled, page):
+    page.get_by_role("navigation", name="Sum up the leases by").get_by_text("class").click()
+    column(page, 1).get_by_text("container").click()
+
+    expect(page.locator("#lease-list")).to_contain_text("1 to 100 of 10,000 leases")
+    oldest = column(page, 1).all_text_contents()
+    page.get_by_role("link", name="Newer").click()
+    expect(page.locator("#lease-list")).to_contain_text("101 to 200 of 10,000 leases")
+    assert len({*oldest, *column(page, 1).all_text_contents()}) == 200
+
+
+def test_the_hits_follow_a_release_and_the_address_is_then_called_resting(site, page):
+    address = allocate(site.hosts[1], "short-lived", subnet="10.32.0.0/16")
+    hits = search(page, "short-lived")
+    expect(hits).to_have_count(1)
+    expect(hits).not_to_have_text(hits.text_content())  # its age goes on
+
+    send(site.hosts[1], "DELETE", "/v1/leases/short-lived")
+
+    expect(hits).to_have_count(0)
+    expect(search(page, address)).to_contain_text("is resting: it rests for")
+    hits.click()
+    expect(page.locator("#details .holder b")).to_have_text("is resting")
+
+
+def test_an_address_outside_the_ranges_leaves_the_figures_of_the_hosts(site, page):
+    page.goto(f"{URL}#at=10.50.0.0/21")
+    expect(page.locator("#hosts")).to_contain_text("owns of 10.50.0.0/21")
+
+    for outside in "198.51.100.7", "10.0.0.0/8":
+        page.goto(f"{URL}#at={outside}")
+        expect(page.locator("#details h3")).to_have_text(outside)
+        expect(page.locator("#hosts")).to_contain_text("owns of 10.50.0.0/21")
+        expect(page.locator("#hosts tbody td:nth-child(6)")).to_have_text([re.compile("^[1-9]")] * 3)
+
+
+def test_a_block_is_one_lease_among_events_that_are_in_order(site, page):
+    expect(page.locator("#hosts tbody th")).to_have_count(3)
+    page.route("**/v1/events*", lambda route: route.abort())  # so the log comes later than what the page sees
+    send(site.hosts[0], "PUT", "/v1/plan", plan={"pool": PLAN["pool"] | {"early": {"cidr": "10.32.225.0/24"}}})
+    until("it is logged", lambda: "added pool early" in site.hosts[0].log)
+    time.sleep(1)
+    send(site.hosts[2], "POST", "/v1/leases", id="net", block=24, subnet="10.32.0.0/16")
+    expect(page.locator("#events")).to_contain_text("h3: 1 more lease")
+    page.unroute("**/v1/events*")
+
+    events = page.locator("#event-list li", has_text=re.compile("h3: 1 more lease|added pool early"))
+    expect(events).to_contain_text(["more lease", "pool early"])
+    send(site.hosts[2], "DELETE", "/v1/leases/net")
+    send(site.hosts[0], "PUT", "/v1/plan", plan=PLAN)
+    forget_refusals(page)
 
 
 def test_every_size_of_range_leads_to_its_addresses(site, page):
@@ -328,7 +460,50 @@ def test_a_session_ends_with_the_daemon_and_the_page_recovers(site, page):
     expect(page.locator("#sign-in")).to_be_visible()
     sign_in(page)
     expect(page.locator("#cluster")).to_be_visible()
-    page.errors[:] = [text for text in page.errors if not re.search("net::ERR_|status of (401|503)", text)]
+    forget_refusals(page)
+
+
+@pytest.mark.feature("tenants")
+def test_a_refused_sign_in_has_the_daemons_reason(site, page):
+    with Client(site.hosts[0].socket) as daemon:
+        brief = daemon.add_token("brief", "read", None, 1)["token"]
+        pools = PLAN["pool"] | {"acme-1": {"cidr": "10.32.232.0/24"}}
+        daemon.apply({"pool": pools, "tenant": {"acme": {"pools": ["acme-1"]}}})
+        of_tenant = daemon.add_token("shop", "read", "acme")
+        until("it has expired", lambda: any(token["expired"] for token in daemon.tokens()["tokens"]))
+        page.get_by_text("Sign out").click()
+
+        for token, reason in (
+            (of_tenant["token"], "acme cannot have a session, as that reads everything"),
+            (brief, "the token brief expired at 20"),
+            (brief[:-4] + ("0000" if brief[-4:] != "0000" else "1111"), "does not know this token"),
+        ):
+            sign_in(page, token)
+            expect(page.locator("#sign-in-note")).to_contain_text(reason)
+
+        daemon.revoke_token(of_tenant["id"])
+        daemon.apply(PLAN)
+    sign_in(page)
+    expect(page.locator("#cluster")).to_be_visible()
+    forget_refusals(page)
+
+
+def test_a_killed_daemon_is_one_thing_and_the_first_advice_is_to_start_it(site, page):
+    first, _, third = site.hosts
+    pools = {f"far-{number}": {"cidr": f"10.32.{number}.0/24"} for number in (226, 227, 228)}
+    send(first, "PUT", "/v1/plan", plan={"pool": PLAN["pool"] | pools})
+    expect(page.locator("#pools")).to_contain_text("far-228")
+
+    third.stop(signal.SIGKILL)
+
+    task = page.locator("#tasks [data-key=cut]")
+    expect(task).to_contain_text(re.compile("few addresses of .*far-226.*far-227.*far-228"))
+    expect(task.locator("p").first).to_contain_text("Start h3")
+    expect(page.locator("#tasks h3")).to_have_count(1)
+    expect(page.locator("#spoken")).to_have_text("Is all well? No, 1 thing needs a look. h3 is cut off.")
+    third.launch(*site.options, *third.lab.peers_of(third))
+    expect(page.locator("#spoken")).to_contain_text("Is all well? Yes.")
+    send(first, "PUT", "/v1/plan", plan=PLAN)
 
 
 def test_a_cut_link_shows_and_so_does_the_conflict_after_a_wrong_removal(filled, page):
@@ -344,12 +519,12 @@ def test_a_cut_link_shows_and_so_does_the_conflict_after_a_wrong_removal(filled,
     expect(page.locator("#details")).to_contain_text("The leases of h3 are from a copy")
     expect(page.locator("#pools")).to_contain_text(re.compile(r"The counts of h3 are up to \d+\ss old"))
     expect(page.locator("#hosts")).to_contain_text(re.compile(r"counted \d+\ss ago"))
-    # Warnings come one by one. Those about h3 count with it, but not that of the pool whose free addresses it owns.
+    # Warnings come one by one. All count with h3, also that of the pool whose free addresses it owns.
     about_cut = page.locator("#tasks [data-key=cut]")
     expect(about_cut).to_contain_text(re.compile("cannot reach", re.IGNORECASE))
     expect(about_cut).to_contain_text("copied to 1 of 2 other hosts")
-    expect(page.locator("#tasks h3")).to_contain_text(["h3 is cut off", "an eighth of the pool batch is free"])
-    expect(page.locator("#answer-well .big")).to_have_text("No, 2 things need a look")
+    expect(about_cut).to_contain_text("an eighth of the pool batch is free")
+    expect(page.locator("#answer-well .big")).to_have_text("No, 1 thing needs a look")
     assert_accessible(page)
     photograph(page, "cut")
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])

@@ -2,7 +2,7 @@
 
 import { command, h, head, joined, jump, quoted, sentence, sign, soft } from "./dom.js";
 import { isAway, namesOf } from "./hosts.js";
-import { byUrgency, hasForecast, isFull, oldCounts, shareOf } from "./plan.js";
+import { byUrgency, hasForecast, isBesidePools, isFull, oldCounts, shareOf, sizeOf } from "./plan.js";
 import { linkTo } from "./view.js";
 import { count, duration, listed, number, percent } from "./words.js";
 
@@ -13,7 +13,10 @@ const NAMES_MAX = 8;
 const SOON_H = 24;
 const ALMOST_FULL = 7 / 8;
 /** Warnings that a host which is cut off causes. They are listed with it, so that one fault counts once. */
-const OF_A_CUT = /^(cannot reach |the leases of this host are copied to |no routes lead to )/;
+const OF_A_CUT = /^(cannot reach |the leases of this host are copied to |no routes lead to )|, (as .+|which) cannot be reached/;
+/** These two count only the free addresses of the hosts that can be reached. They name a pool or a range. */
+const OF_LITTLE_SPACE = /^no more than an eighth of (?:the pool )?(\S+) is free/;
+const OF_A_FORECAST = /^(?:the pool )?(\S+) will be full within a day/;
 const OF_CONFLICTS = /^\d+ (ranges? (is|are) in doubt|leased address(es)? (is|are) also a host's own)/;
 const STATES = {
   fenced: "is fenced off",
@@ -25,6 +28,18 @@ const STATES = {
 const paragraph = (...children) => h("p", null, children);
 const capital = (text) => text[0].toUpperCase() + text.slice(1);
 
+const isSoonFull = (area) => hasForecast(area) && area.full_in_hours <= SOON_H && shareOf(area) > 0.5;
+
+/** The pool or range of a warning about space, if it has enough once all hosts are counted. Otherwise null. */
+function withSpaceElsewhere(text, areas) {
+  const [, name] = OF_LITTLE_SPACE.exec(text) ?? OF_A_FORECAST.exec(text) ?? [];
+  const area = areas?.find((one) => (one.pool || one.cidr) === name);
+  if (!area) return null;
+  if (area.hosts.some((host) => !host.reachable && host.age_s === null)) return name;
+  const isShort = OF_A_FORECAST.test(text) ? isSoonFull(area) : shareOf(area) >= ALMOST_FULL;
+  return isShort ? null : name;
+}
+
 /** Who is cut off. If this host hears none of several others, it is itself. */
 function cutOf({ host: me, hosts }) {
   const away = hosts.filter(isAway);
@@ -35,21 +50,24 @@ function cutOf({ host: me, hosts }) {
   return { me, away, down, since, isAlone, names: namesOf(away), isSmaller: 2 * away.length > hosts.length };
 }
 
-function cutTask({ me, down, since, isAlone, names, isSmaller }, warnings) {
-  const [are, their] = names.length === 1 ? ["is", "Its"] : ["are", "Their"];
+function cutTask({ me, down, since, isAlone, names, isSmaller }, warnings, pools) {
+  const [are, their] = names.length === 1 ? ["is", "its"] : ["are", "their"];
   const body = [];
   if (isSmaller) {
     body.push(
       paragraph(
-        `${me} cannot reach most hosts. Check its network, and open this page on another host. Meanwhile each side issues addresses from what it owns.`,
+        `${me} cannot reach most hosts. Start them if they are off. Otherwise check the network of ${me}, and open this page on another host. Meanwhile each side issues addresses from what it owns.`,
       ),
     );
   } else {
-    body.push(paragraph(`It is fine to wait. ${their} containers keep their addresses, and nobody else gets them.`));
+    body.push(paragraph(`Start ${listed(names)}, or mend ${their} network. To see whether the daemon runs, type there:`));
+    body.push(command("ringipam status"));
+    body.push(paragraph(`Meanwhile ${their} containers keep their addresses, and nobody else gets them.`));
   }
+  if (pools.length) body.push(paragraph(`Only few addresses of ${listed(pools, NAMES_MAX)} can be issued now.`));
   if (isSmaller || down.length > NAMES_MAX) body.push(command("ringipam peers"));
   else if (down.length) {
-    body.push(paragraph("If a machine is off for good, see what its removal would free:"));
+    body.push(paragraph("Only if a machine is off for good, see what its removal would free:"));
     body.push(command(`ringipam remove-peer ${namesOf(down).join(" ")} --dry-run`));
   }
   if (warnings.length) {
@@ -94,6 +112,12 @@ function warningTask(text, me) {
   return { key: text, level: "bad", short, body: paragraph(sentence(rest)) };
 }
 
+/** Warnings about space outlast a cut by some seconds. */
+function spaceTask(pools) {
+  const body = [paragraph("The latest counts show enough free addresses."), command("ringipam usage")];
+  return { key: "space", level: "note", short: `${listed(pools)} had little space within reach`, body };
+}
+
 function strangersTask(strangers) {
   const items = strangers.slice(0, NAMES_MAX).map((one) => h("li", null, linkTo(one.first), ": ", quoted(one.used_by)));
   const body = [h("ul", null, items), paragraph(sentence(capital(strangers[0].advice)))];
@@ -106,23 +130,25 @@ function strangersTask(strangers) {
 }
 
 /** Everything that needs the operator ("bad") or is worth knowing ("note"). */
-export function tasksOf({ hosts, status, conflicts, groups }) {
+export function tasksOf({ hosts, status, areas, conflicts, groups }) {
   const cut = cutOf(hosts);
   const isStranger = (one) => one.used_by && !one.leases.length;
   const [strangers, doubts] = [conflicts.filter(isStranger), conflicts.filter((one) => !isStranger(one))];
   const warnings = [...new Set(status?.warnings)].filter((text) => !(doubts.length && OF_CONFLICTS.test(text)));
   const ofCut = warnings.filter((text) => cut.away.length && OF_A_CUT.test(text));
-  const others = warnings.filter((text) => !ofCut.includes(text));
+  const ofSpace = warnings.filter((text) => withSpaceElsewhere(text, areas));
+  const pools = ofSpace.map((text) => withSpaceElsewhere(text, areas));
+  const others = warnings.filter((text) => !ofCut.includes(text) && !ofSpace.includes(text));
   const causes = [...Map.groupBy(doubts, (conflict) => conflict.advice)];
   const nowhere = groups.filter((group) => !group.host);
   return [
     status?.reason && {
       key: "state",
       level: status.state in STATES ? "bad" : "note",
-      short: `${cut.me} ${STATES[status.state] ?? "issues no addresses now"}`,
+      short: `${cut.me} ${STATES[status.state] ?? (hosts.has_ring ? "issues no addresses now" : "has no ring yet")}`,
       body: paragraph(sentence(status.reason)),
     },
-    cut.away.length > 0 && cutTask(cut, ofCut),
+    cut.away.length > 0 && cutTask(cut, [...ofCut, ...ofSpace], pools),
     ...causes.slice(0, CONFLICTS_MAX).map(conflictTask),
     causes.length > CONFLICTS_MAX && {
       key: "conflicts",
@@ -143,6 +169,7 @@ export function tasksOf({ hosts, status, conflicts, groups }) {
       short: count(others.length - WARNINGS_MAX, "more warning"),
       body: command("ringipam status"),
     },
+    !cut.away.length && pools.length > 0 && spaceTask(pools),
     strangers.length > 0 && strangersTask(strangers),
   ].filter(Boolean);
 }
@@ -175,14 +202,15 @@ function poolAnswer(areas) {
   const old = area && oldCounts(area);
   if (!area?.managed || !(area.leased || hasForecast(area)))
     return ["good", "None", old || "No address was issued yet."];
-  const name = area.pool || area.cidr;
-  const rest = [`${number(area.free)} free. `, old && `${old} `, linkTo(area.cidr, "Show on the map")];
+  const isRest = isBesidePools(area, areas);
+  const name = isRest ? `The rest of ${area.cidr}` : area.pool || area.cidr;
+  const counted = `${number(area.leased)} of ${number(sizeOf(area))} ${isRest ? "addresses outside its pools" : "addresses"}`;
+  const rest = [`${counted} ${area.leased === 1 ? "is" : "are"} leased, ${number(area.free)} free. `, old && `${old} `, linkTo(area.cidr, "Show on the map")];
   if (isFull(area)) return ["bad", `${name} is full`, rest];
-  const isTight =
-    shareOf(area) >= ALMOST_FULL || (hasForecast(area) && area.full_in_hours <= SOON_H && shareOf(area) > 0.5);
+  const isTight = shareOf(area) >= ALMOST_FULL || isSoonFull(area);
   const level = isTight ? "bad" : "good";
   if (hasForecast(area))
-    return [level, `${name}, in ${duration(3600 * area.full_in_hours)}`, [`${percent(shareOf(area))} in use, `, rest]];
+    return [level, `${name}, in ${duration(3600 * area.full_in_hours)}`, [`${percent(shareOf(area))} in use: `, rest]];
   return [
     level,
     `${name}, ${percent(shareOf(area))} in use`,
@@ -195,18 +223,15 @@ function cutAnswer({ hosts, isGone }) {
   const { me, names, since, isAlone } = cutOf(hosts);
   const total = hosts.hosts.length;
   const links = jump("links", "Who hears whom");
-  if (!names.length)
-    return [
-      "good",
-      "None",
-      total > 1 ? `${total > 2 ? `All ${total}` : "Both"} hosts can be reached.` : `${me} is the only host.`,
-    ];
+  if (total === 1) return ["good", "None", hosts.has_ring ? `${me} is the only host.` : `${me} has met no other host.`];
+  const reached = `${total > 2 ? `All ${total}` : "Both"} hosts can be reached.`;
+  if (!names.length) return ["good", "None", [reached, !hosts.has_ring && " They have no ring yet."]];
   if (isAlone) return ["bad", `${me}, this one`, [`It has heard no other host ${since}. `, links]];
   if (names.length <= 2) return ["bad", listed(names), [`Not heard ${since}. `, links]];
   return ["bad", `${names.length} of ${total} hosts`, [`Not heard ${since}. `, links]];
 }
 
-/** Returns the elements, and the first answer as `verdict`. */
+/** Returns the elements, the first answer as `verdict`, and the same with its reasons as `inWords`. */
 export function answersOf(tasks, known) {
   const all = [
     ["well", "Is all well?", ...wellAnswer(tasks, known)],
@@ -222,5 +247,8 @@ export function answersOf(tasks, known) {
       h("p", { class: "big" }, answer),
       paragraph(more),
     );
-  return { cards: all.map(card), level: all[0][2], verdict: all[0][3] };
+  const [, question, level, verdict] = all[0];
+  const reasons = known.isGone ? [] : tasks.map((task) => task.short);
+  const inWords = verdict === "…" ? "" : `${question} ${[verdict, ...reasons].join(". ")}.`;
+  return { cards: all.map(card), level, verdict, inWords };
 }

@@ -22,8 +22,14 @@ export async function ask(path, options = {}) {
     throw new Failure(0, "the daemon does not answer");
   }
   if (response.ok) return JSON.parse(text);
-  const isJson = response.headers.get("Content-Type")?.includes("json");
-  throw new Failure(response.status, (isJson && JSON.parse(text).error?.message) || `HTTP status ${response.status}`);
+  const reason = reasonIn(text, response.headers.get("Content-Type") ?? "");
+  throw new Failure(response.status, reason || `HTTP status ${response.status}`);
+}
+
+/** The daemon refuses in JSON below /v1, and otherwise in plain text. A proxy may send anything. */
+function reasonIn(text, type) {
+  if (type.includes("json")) return JSON.parse(text).error?.message;
+  return type.startsWith("text/plain") && text.trim();
 }
 
 /** How long the daemon took for the latest answer to a path. The clock would also count a busy browser. */

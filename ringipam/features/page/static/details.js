@@ -123,6 +123,7 @@ export function addressDetails(address, why, history, conflicts, network) {
   const conflict = conflicts.find(covers);
   const poolNote = why.descriptions[`pool ${why.pool}`];
   const isUnknown = conflict || why.missing.includes(why.owner);
+  const unleased = why.rests_s ? "is resting" : "has no lease";
   const past = (lease) => [quoted(lease.id), " ", soft(`on ${lease.host}, until ${moment(lease.until)}`)];
   const transfer = ({ owner, before, at_ms }) => [
     owner ? peerName(owner) : "nobody",
@@ -134,7 +135,7 @@ export function addressDetails(address, why, history, conflicts, network) {
     h("h3", null, `${address}`),
     why.leases.map(leaseDetails),
     !why.leases.length && [
-      h("p", { class: "holder" }, h("b", null, isUnknown ? "has no known lease" : "has no lease")),
+      h("p", { class: "holder" }, h("b", null, isUnknown ? "has no known lease" : unleased)),
       !conflict && h("p", null, sentence(`${why.free}.`)),
     ],
     conflict &&

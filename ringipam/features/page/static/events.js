@@ -14,7 +14,8 @@ const CHANGES = { up: "can be reached", silent: "stopped answering", down: "cut 
 /** Oldest first. */
 let events = [];
 let serial = 0;
-let started = null;
+/** Differs after each start of the daemon. */
+let run = null;
 let lastNumber = 0;
 
 export const eventsQuery = () => `?after=${lastNumber}`;
@@ -25,11 +26,11 @@ function add(event) {
 
 /** Takes an answer of /v1/events. Returns false if the daemon has restarted, so that its first lines are missing. */
 export function noteLog(answer) {
-  const isComplete = answer.started === started || lastNumber === 0;
-  started = answer.started;
+  const isComplete = answer.run === run || lastNumber === 0;
+  run = answer.run;
   if (!isComplete) lastNumber = 0;
   const fresh = isComplete ? answer.events.filter((event) => event.number > lastNumber) : [];
-  for (const { at, level, text } of fresh) add({ at, level, text });
+  for (const { at, level, text } of fresh) add({ at: Date.parse(at), level, text });
   lastNumber = fresh.at(-1)?.number ?? lastNumber;
   if (fresh.length) showEvents();
   return isComplete;
@@ -46,7 +47,6 @@ function addLeases(who, more) {
 
 export function noteHosts(before, after) {
   const earlier = new Map(before.hosts.map((host) => [host.peer, host]));
-  const leased = (host) => sum(host.ranges, (share) => share.leased);
   // The log tells of hosts that join or leave.
   const reachOf = (host) => (host && isAway(host) ? host.state : "up");
   const changed = after.hosts.filter((host) => reachOf(earlier.get(host.peer)) !== reachOf(host));
@@ -60,10 +60,10 @@ export function noteHosts(before, after) {
     });
   }
   // The counts of a host that did not answer are older, and would seem to go back.
-  const hasAnswered = (host) => host?.age_s != null && host.age_s <= after.refresh_s && !isAway(host);
+  const hasAnswered = (host) => host?.leases != null && host.age_s <= after.refresh_s && !isAway(host);
   const counted = after.hosts.filter((host) => hasAnswered(host) && hasAnswered(earlier.get(host.peer)));
   const moves = counted
-    .map((host) => [host.host, leased(host) - leased(earlier.get(host.peer))])
+    .map((host) => [host.host, host.leases - earlier.get(host.peer).leases])
     .filter(([, more]) => more);
   const total = sum(moves, ([, more]) => more);
   if (after.hosts.length <= HOSTS_MAX) for (const [who, more] of moves) addLeases(who, more);
@@ -72,7 +72,9 @@ export function noteHosts(before, after) {
 }
 
 function showEvents() {
-  events = events.slice(-EVENTS_MAX);
+  // The log arrives later than what the page sees itself, and has only whole seconds.
+  const second = (event) => Math.floor(event.at / 1000);
+  events = events.sort((one, other) => second(one) - second(other)).slice(-EVENTS_MAX);
   const shown = events.filter((event) => event.level !== "info" || !byId("only-warnings").checked);
   const line = ({ key, at, level, text }) =>
     h(

@@ -24,7 +24,8 @@ export const namesOf = (hosts) => byName(hosts).map((host) => host.host);
 const groundOf = (peer, away) => (away ? "away" : `tint${tintOf(peer)}`);
 export const swatch = (peer, away) => h("i", { class: `swatch ${groundOf(peer, away)}` });
 
-function stateOf(host) {
+function stateOf(host, hasRing) {
+  if (!hasRing) return "no ring yet";
   if (host.state === "down") return bad("cut off");
   return host.state === "silent" ? bad("silent") : host.state;
 }
@@ -48,15 +49,16 @@ function tunnelOf(host, me, tunnels) {
   return h("div", { class: "tunnel note soft", title }, "tunnel up");
 }
 
-/** `tunnels` is the answer of /v1/tunnels, if there is one. */
-export function hostTable({ host: me, hosts, refresh_s: refreshS }, view, tunnels) {
+/** The figures are those of `range`. `lit` is the chosen host, and `tunnels` the answer of /v1/tunnels, if any. */
+export function hostTable({ host: me, hosts, refresh_s: refreshS, has_ring: hasRing }, range, lit, tunnels) {
   const hasTunnels = tunnels?.state === "on";
-  const shareOf = (host) => host.ranges.find((share) => share.range === view.range?.cidr) ?? NO_SHARE;
+  const shareOf = (host) => host.ranges.find((share) => share.range === range?.cidr) ?? NO_SHARE;
   const largest = Math.max(1, ...hosts.map((host) => shareOf(host).owned));
   const sorted = byName(hosts).sort((one, other) => (hosts.length > ROWS_IN_SIGHT ? isAway(other) - isAway(one) : 0));
   const row = (host) => {
     const { owned, leased, resting, spare, free, containers } = shareOf(host);
-    const [away, isLit] = [isAway(host), view.host === host.host];
+    const [away, isLit] = [isAway(host), lit === host.host];
+    const isCountedLate = hasRing && isOld(host.ranges_age_s, refreshS);
     const parts = [
       [away ? "faded" : "leased", leased],
       ["resting", resting],
@@ -73,10 +75,10 @@ export function hostTable({ host: me, hosts, refresh_s: refreshS }, view, tunnel
         { href: hashWith({ host: isLit ? null : host.host }), "aria-current": isLit && "true", "data-jump": "map" },
         host.host,
       ),
-      [stateOf(host), host.host === me && soft(", here"), hasTunnels && tunnelOf(host, me, tunnels)],
+      [stateOf(host, hasRing), host.host === me && soft(", here"), hasTunnels && tunnelOf(host, me, tunnels)],
       [
         h("span", { role: "img", "aria-label": amounts, title: amounts }, bar(parts, owned / largest)),
-        isOld(host.ranges_age_s, refreshS) && h("div", { class: "soft note" }, countedWhen(host.ranges_age_s)),
+        isCountedLate && h("div", { class: "soft note" }, countedWhen(host.ranges_age_s)),
       ],
       containers === null ? soft("–") : number(containers),
       number(leased),
@@ -99,7 +101,7 @@ export function hostTable({ host: me, hosts, refresh_s: refreshS }, view, tunnel
   ];
   const key = (kind, word) => h("span", null, h("i", { class: `swatch ${kind}` }), word);
   return [
-    head(count(hosts.length, "host"), view.range && `and what each owns of ${view.range}`),
+    head(count(hosts.length, "host"), range && `and what each owns of ${range}`),
     table("Table of hosts", columns, sorted.map(row)),
     h(
       "p",
@@ -113,7 +115,7 @@ export function hostTable({ host: me, hosts, refresh_s: refreshS }, view, tunnel
 }
 
 function linksInWords(here, away, hears) {
-  if (here.length + away.length === 1) return "This host is the only one.";
+  if (here.length + away.length === 1) return "This host knows no other.";
   if (away.length && here.length === 1) return `${here[0].host} hears nobody.`;
   if (away.length === 1) return `Nobody here hears ${away[0].host}.`;
   if (away.length) return `${count(here.length, "host")} on this side hear none of the other ${away.length}.`;
@@ -149,6 +151,7 @@ export function linkMatrix({ hosts }) {
   const paths = { unheard: "", heard: "", relayed: "", unknown: "" };
   const kindOf = (one, other) => {
     if (isAway(one) || isAway(other)) return isAway(one) && isAway(other) ? "unknown" : "unheard";
+    if (!one.hears) return hears(other, one) ? "heard" : "unknown";
     return hears(one, other) ? "heard" : "relayed";
   };
   order.forEach((one, row) => {

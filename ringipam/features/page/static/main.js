@@ -11,13 +11,14 @@ import { addressDetails, blockDetails, waiting } from "./details.js";
 import { announce, byId, h, show, sign } from "./dom.js";
 import { eventsQuery, noteHosts, noteLog } from "./events.js";
 import { byName, hostTable, isAway, linkMatrix } from "./hosts.js";
+import { followLeases, leaseSources, onLeasesAnswer, showLeases } from "./leases.js";
 import { mapPath, showMap } from "./map.js";
 import { followNetworks, knownNetworks, networkOf, networkSources, onNetworkChange, showNetworks } from "./networks.js";
 import { tintOf } from "./paint.js";
 import { groupTable, machineTable, poolTable } from "./plan.js";
-import { searchNamesIn } from "./search.js";
+import { followSearch, searchNamesIn, searchSources, showSearch } from "./search.js";
 import { readView } from "./view.js";
-import { moment } from "./words.js";
+import { moment, sum } from "./words.js";
 
 const RETRY_MS = 2_000;
 /** With the tick that follows, the counts of pools are asked every 4 s, however large the cluster is. */
@@ -42,7 +43,7 @@ const log = new Source(({ answer }) => answer && (noteLog(answer) || log.outdate
   ageMs: 5_000,
 });
 const fixedSources = [map, why, history, status, usage, conflicts, plan, groups, tunnels, machines, log];
-const sources = () => [...fixedSources, ...networkSources()];
+const sources = () => [...fixedSources, ...networkSources(), ...leaseSources(), ...searchSources()];
 
 /** The latest answer of /v1/hosts, and when it came. */
 let hosts = null;
@@ -51,6 +52,10 @@ let answeredAt = null;
 let outage = null;
 let isAdmitted = false;
 let isPolling = false;
+/** The range whose figures the table of hosts has. It stays while the map shows addresses outside all ranges. */
+let counted = null;
+/** What screen readers were last told about the cluster. */
+let spoken = "";
 let timer = 0;
 let frame = 0;
 
@@ -73,7 +78,7 @@ async function poll() {
     if (!outage)
       admit(
         { needs_token: true, signed_in: false },
-        "The session has ended: the daemon was restarted, or the token was removed.",
+        "The session has ended: the daemon was restarted, or the token has expired or was removed.",
       );
   }
   isPolling = false;
@@ -86,7 +91,10 @@ async function poll() {
 function take(answer) {
   const states = (one) => one.hosts.map((host) => host.peer + host.state).join();
   const isUrgent = !hosts || Boolean(outage) || states(hosts) !== states(answer);
-  if (isUrgent || hosts.changes !== answer.changes) for (const source of sources()) source.outdate(isUrgent);
+  // A rest ends without a commit, so `changes` does not show that.
+  const resting = (one) => sum(one.hosts, (host) => sum(host.ranges, (share) => share.resting));
+  const hasChanged = isUrgent || hosts.changes !== answer.changes || resting(hosts) !== resting(answer);
+  if (hasChanged) for (const source of sources()) source.outdate(isUrgent);
   if (hosts) noteHosts(hosts, answer);
   for (const host of byName(answer.hosts)) tintOf(host.peer); // so that every tab has the same tints
   [hosts, answeredAt] = [answer, new Date()];
@@ -98,6 +106,7 @@ function follow() {
   if (!mayAsk()) return;
   const { block, address } = readView(rangesOf());
   map.follow(block && mapPath(block));
+  why.ageMs = why.answer?.rests_s ? 0 : RARELY.ageMs; // its sentence counts the seconds
   why.follow(address && `v1/why?address=${address}`);
   history.follow(address && `v1/history?address=${address}`);
   status.follow("v1/status");
@@ -107,6 +116,8 @@ function follow() {
   groups.follow(hasGroups() && "v1/groups");
   tunnels.follow(tunnels.failure?.status !== 404 && "v1/tunnels");
   followNetworks(hosts);
+  followLeases();
+  followSearch();
   machines.follow(byId("machines").open && "v1/machines");
   log.follow("v1/events", eventsQuery());
 }
@@ -119,6 +130,7 @@ function redraw() {
     showOutage();
     byId("cluster").hidden = byId("search").hidden = !(hosts && isAdmitted);
     if (hosts && isAdmitted) showCluster();
+    else showVerdict("ringipam", "");
   });
 }
 
@@ -129,26 +141,34 @@ function showOutage() {
   document.body.classList.toggle("is-stale", Boolean(outage));
 }
 
+function showVerdict(title, text) {
+  document.title = title;
+  if (text !== spoken) announce(text);
+  spoken = text;
+}
+
 function showCluster() {
-  const view = readView(rangesOf());
+  const ranges = rangesOf();
+  const view = readView(ranges);
+  if (ranges.includes(view.range)) counted = view.range;
   const known = {
     hosts,
-    status: status.answer,
+    status: (usage.answer || usage.failure) && status.answer, // the counts tell which warnings a cut has caused
     areas: usage.answer?.usage,
     conflicts: conflicts.answer?.conflicts ?? [],
     groups: (hasGroups() && groups.answer?.groups) || [],
     isGone: Boolean(outage),
   };
   const tasks = tasksOf(known);
-  const { cards, level, verdict } = answersOf(tasks, known);
-  const title = `${level === "bad" ? `${verdict} · ` : ""}ringipam on ${hosts.host}`;
-  if (document.title !== title) announce(`Is all well? ${verdict}`);
-  document.title = title;
+  const { cards, level, verdict, inWords } = answersOf(tasks, known);
+  showVerdict(`${level === "bad" ? `${verdict} · ` : ""}ringipam on ${hosts.host}`, inWords);
   show(byId("viewpoint"), "the cluster as ", h("b", null, hosts.host), " sees it");
   show(byId("answers"), cards);
   show(byId("tasks"), taskList(tasks));
   show(byId("details"), showAtlas(view, known));
-  show(byId("hosts"), hostTable(hosts, view, tunnels.answer));
+  show(byId("hosts"), hostTable(hosts, counted ?? ranges[0], view.host, tunnels.answer));
+  showLeases();
+  showSearch();
   showNetworks(hosts);
   show(byId("links"), linkMatrix(hosts));
   show(byId("pools"), known.areas?.length > 0 && poolTable(usage, plan.answer?.plan ?? {}, knownNetworks()));
@@ -202,10 +222,7 @@ async function signIn(event) {
     admit(session);
     poll();
   } catch (failure) {
-    show(
-      byId("sign-in-note"),
-      failure.status === 401 ? "The daemon does not know this token." : `Not signed in: ${failure.message}.`,
-    );
+    show(byId("sign-in-note"), `Not signed in: ${failure.message}.`);
   }
 }
 
@@ -256,6 +273,7 @@ onNetworkChange(() => {
   if (mayAsk()) followNetworks(hosts);
   redraw();
 });
+onLeasesAnswer(redraw);
 addEventListener("resize", redraw);
 document.addEventListener("visibilitychange", poll);
 searchNamesIn(() => ({ hosts: byName(hosts.hosts), areas: usage.answer?.usage ?? [] }));

@@ -11,10 +11,17 @@ const FORECAST_H_MAX = 365 * 24;
 
 /** Whether hosts issue its addresses. A pool inside a draining range still has free ones. */
 const isIssued = (area) => area.managed && !(area.state && area.free === 0);
-const sizeOf = (area) => (isIssued(area) ? area.leased + area.resting + area.free : Block.parse(area.cidr).size);
+export const sizeOf = (area) => (isIssued(area) ? area.leased + area.resting + area.free : Block.parse(area.cidr).size);
 export const shareOf = (area) => area.leased / (sizeOf(area) || 1);
 export const isFull = (area) => isIssued(area) && area.leased > 0 && area.free + area.resting === 0;
 export const hasForecast = (area) => area.full_in_hours !== null && area.full_in_hours <= FORECAST_H_MAX;
+
+/** Whether an area is what the pools leave of a range. Its counts are then not those of the whole range. */
+export function isBesidePools(area, areas) {
+  if (area.pool) return false;
+  const range = Block.parse(area.cidr);
+  return areas.some((other) => other.pool && range.contains(Block.parse(other.cidr)));
+}
 
 /** Names the hosts whose counts are old, as they have not answered. */
 export function oldCounts(area) {
@@ -39,7 +46,6 @@ const leftOut = (rows, advice) =>
 
 export function poolTable({ answer: { usage: areas }, answeredAt }, plan, networks) {
   const networkOf = new Map(networks.flatMap(({ name, pools }) => pools.map((pool) => [pool, name])));
-  const hasPools = areas.some((area) => area.pool);
   const row = (area) => {
     const pool = plan.pool?.[area.pool];
     const [tenant] = Object.entries(plan.tenant ?? {}).find(([, { pools }]) => pools.includes(area.pool)) ?? [];
@@ -49,12 +55,13 @@ export function poolTable({ answer: { usage: areas }, answeredAt }, plan, networ
       `${area.pool} ${area.cidr}`,
       [
         area.pool ? linkTo(area.cidr, area.pool) : soft(linkTo(area.cidr)),
+        isBesidePools(area, areas) && note("outside its pools"),
         note(pool?.description),
         tenant && note(`of the tenant ${tenant}`),
         network && note(`of the network ${network}`),
       ],
       [
-        area.pool ? area.cidr : soft(hasPools ? "in no pool" : "the whole range"),
+        area.pool ? area.cidr : soft(isBesidePools(area, areas) ? "the rest" : "the whole range"),
         area.state && note(`the range is ${area.state}`),
         !network && pool?.hosts?.length > 0 && note(`only on ${listed(pool.hosts)}`),
       ],

@@ -1,35 +1,40 @@
 // The search: addresses and blocks, the names of hosts and pools, and the leases of all hosts.
 
 import { Block } from "./address.js";
-import { ask } from "./daemon.js";
+import { Source } from "./daemon.js";
 import { byId, h, quoted, show, soft } from "./dom.js";
+import { hashOfLeases } from "./leases.js";
 import { hashWith } from "./view.js";
 import { age, count, gaps, listed, number } from "./words.js";
 
 /** Each search makes every host read all its leases, so it waits until the typing pauses. */
 const TYPING_MS = 300;
+/** The hits follow a change after this time. */
+const PAUSE_MS = 2_000;
 const NAMES_MAX = 4;
 const RECORDS_MAX = 20;
 
 const [form, input, panel, list] = ["search", "sought", "found", "hits"].map(byId);
 let names = () => ({ hosts: [], areas: [] });
 let timer = 0;
-/** The number of the latest search. Answers to earlier ones are dropped. */
-let latest = 0;
+/** The search that is open, with its sources. */
+let open = null;
 
 /** `source` returns the hosts and the pools that the page knows. */
 export function searchNamesIn(source) {
   names = source;
 }
 
-function hit(changes, title, ...more) {
-  const href = hashWith({ host: null, ...changes });
+/** A link that leads to the panel `place`. */
+function item(href, place, title, ...more) {
   return h(
     "li",
     { "data-key": href },
-    h("a", { href, "data-jump": "map" }, h("b", null, title), h("span", null, more)),
+    h("a", { href, "data-jump": place }, h("b", null, title), h("span", null, more)),
   );
 }
+
+const hit = (changes, ...text) => item(hashWith({ host: null, ...changes }), "map", ...text);
 
 function leaseHit(lease, name, text, at = lease.address) {
   const matches = ([key, value]) =>
@@ -38,7 +43,7 @@ function leaseHit(lease, name, text, at = lease.address) {
     .filter(matches)
     .map(([, value]) => h("small", { class: "soft" }, quoted(value)));
   const holder = name ? [quoted(name), soft(" of "), quoted(lease.id)] : [quoted(lease.id)];
-  return hit({ at }, at, ...holder, soft(` on ${lease.host}, for ${age(lease.since)}`), labels);
+  return hit({ at }, at, ...holder, soft(` on ${lease.host}, ${lease.class}, for ${age(lease.since)}`), labels);
 }
 
 /** Also the beginning of an IPv4 address, such as "10.32.4". */
@@ -50,57 +55,94 @@ function blockIn(text) {
   return block && block.start !== address.start ? address : block;
 }
 
-async function findAddress(address) {
-  const why = await ask(`v1/why?address=${address}`);
+function addressHits(address, why) {
   const hits = why.leases.map((lease) => leaseHit(lease, why.name, `${address}`, `${address}`));
+  const unleased = why.rests_s ? "is resting" : "no lease is known";
   const note = why.missing.length ? `${listed(why.missing)} did not answer.` : "";
-  return [hits.length ? hits : [hit({ at: address }, `${address}`, "no lease is known", soft(": ", why.free))], note];
+  return [hits.length ? hits : [hit({ at: address }, `${address}`, unleased, soft(": ", why.free))], note];
 }
 
-async function findText(text, block) {
+/** Links to all leases of the users and machines that have several of the hits. */
+function holderHits(leases) {
+  const lasting = leases.filter((lease) => lease.class === "user" || lease.class === "machine");
+  const holderOf = ({ id, class: kind }) => (kind === "machine" ? id.split("@")[0] : id);
+  const several = [...Map.groupBy(lasting, holderOf)].filter(([, own]) => own.length > 1);
+  return several.slice(0, NAMES_MAX).map(([holder, [{ class: kind }]]) => {
+    const href = hashOfLeases(kind, holder.slice(kind.length + 1));
+    return item(href, "leases", quoted(holder), soft("show all its leases, oldest first"));
+  });
+}
+
+function textHits(text, block, found, records) {
   const { hosts, areas } = names();
   const named = (items, name) =>
-    items.filter((item) => item[name].toLowerCase().includes(text.toLowerCase())).slice(0, NAMES_MAX);
-  const [found, { records }] = await Promise.all([
-    ask(`v1/find?text=${encodeURIComponent(text)}`),
-    ask(`v1/dns?limit=${RECORDS_MAX}&text=${encodeURIComponent(text)}`).catch(() => ({ records: [] })),
-  ]);
+    items.filter((one) => one[name].toLowerCase().includes(text.toLowerCase())).slice(0, NAMES_MAX);
   const inDns = records.filter(({ address }) => !found.leases.some((lease) => lease.address === address));
   const hits = [
     ...(block ? [hit({ at: block }, `${block}`, soft("show this block"))] : []),
     ...named(hosts, "host").map(({ host }) => hit({ host }, host, soft("show what this host owns"))),
     ...named(areas, "pool").map(({ pool, cidr }) => hit({ at: cidr }, pool, soft(`show the pool ${cidr}`))),
+    ...holderHits(found.leases),
     ...found.leases.map((lease) => leaseHit(lease, found.names?.[lease.address], text)),
     ...[...new Map(inDns.map((record) => [record.address, record])).values()].map(({ name, address, host }) =>
       hit({ at: address }, address, quoted(name), soft(host ? ` in DNS, on ${host}` : " in DNS")),
     ),
   ];
+  const all = h("a", { href: hashOfLeases("class"), "data-jump": "leases" }, "see all leases");
   const isCut = found.matches > found.leases.length;
   const total = isCut
-    ? `${found.leases.length} of ${number(found.matches)} leases. Type more to narrow them.`
+    ? [`${found.leases.length} of ${number(found.matches)} leases. Type more to narrow them, or `, all, "."]
     : `${count(found.matches, "lease")}.`;
   const nothing = inDns.length ? "" : "No lease has this in its id, name, note, labels or MAC address.";
-  return [hits, `${found.matches ? total : nothing} ${gaps(found)}`];
+  return [hits, [found.matches ? total : nothing, ` ${gaps(found)}`]];
 }
 
-/** Returns false if the search was replaced or closed meanwhile. */
-async function search() {
-  close(!input.value.trim());
-  const [mine, text] = [latest, input.value.trim()];
-  if (!text) return false;
-  const block = blockIn(text);
-  const finding = block?.hostBits === 0 ? findAddress(block) : findText(text, block);
-  const [hits, note] = await finding.catch((failure) => [[], `The search failed: ${failure.message}.`]);
-  if (mine !== latest) return false;
+export const searchSources = () => (open ? [open.found, open.dns] : []);
+
+export function followSearch() {
+  if (!open) return;
+  const { text, address, found, dns } = open;
+  if (address) return found.follow(`v1/why?address=${address}`);
+  found.follow(`v1/find?text=${encodeURIComponent(text)}`);
+  dns.follow(dns.failure?.status !== 404 && `v1/dns?limit=${RECORDS_MAX}&text=${encodeURIComponent(text)}`);
+}
+
+/** Until the answers for a new text have come, the old hits stay. */
+export function showSearch() {
+  if (!open) return;
+  const { text, block, address, found, dns } = open;
+  const hasEnded = (source) => source.answer || source.failure;
+  if (!hasEnded(found) || !(address || hasEnded(dns))) return;
+  let [hits, note] = [[], `The search failed: ${found.failure?.message}.`];
+  if (!found.failure && address) [hits, note] = addressHits(address, found.answer);
+  else if (!found.failure) [hits, note] = textHits(text, block, found.answer, dns.answer?.records ?? []);
   panel.hidden = false;
   show(list, hits);
   show(byId("hits-note"), note);
-  return true;
+  if (open.isSubmitted) choose();
+}
+
+function choose() {
+  open.isSubmitted = false;
+  const links = list.querySelectorAll("a");
+  if (links.length === 1) links[0].click();
+  else links[0]?.focus();
+}
+
+function search(isSubmitted) {
+  const text = input.value.trim();
+  close(!text);
+  if (!text) return;
+  const block = blockIn(text);
+  const address = block?.hostBits === 0 ? block : null;
+  const source = () => new Source(showSearch, { pauseMs: PAUSE_MS });
+  open = { text, block, address, isSubmitted, found: source(), dns: source() };
+  followSearch();
 }
 
 function close(hides = true) {
   clearTimeout(timer);
-  latest++;
+  open = null;
   if (hides) panel.hidden = true;
 }
 
@@ -108,17 +150,14 @@ input.addEventListener("input", () => {
   close(false);
   timer = setTimeout(search, TYPING_MS);
 });
-form.addEventListener("submit", async (event) => {
+form.addEventListener("submit", (event) => {
   event.preventDefault();
-  if (!(await search())) return;
-  const links = list.querySelectorAll("a");
-  if (links.length === 1) links[0].click();
-  else links[0]?.focus();
+  search(true);
 });
 form.addEventListener("keydown", (event) => {
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   if (step && !panel.hidden) {
-    const stops = [input, ...list.querySelectorAll("a")];
+    const stops = [input, ...panel.querySelectorAll("a")];
     stops[stops.indexOf(event.target) + step]?.focus();
     event.preventDefault();
   } else if (event.key === "Escape") {
@@ -128,7 +167,7 @@ form.addEventListener("keydown", (event) => {
 });
 form.addEventListener("focusout", ({ relatedTarget }) => relatedTarget && !form.contains(relatedTarget) && close());
 document.addEventListener("pointerdown", ({ target }) => form.contains(target) || close());
-list.addEventListener("click", () => close());
+panel.addEventListener("click", ({ target }) => target.closest("a") && close());
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target.matches("input:not([type=checkbox])")) return;
   event.preventDefault();

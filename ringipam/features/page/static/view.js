@@ -1,10 +1,11 @@
 // Keeps what the reader looks at in the hash of the URL: `at`, a block or an address, and `host`, whose parts are lit.
+// leases.js keeps its choices there, too.
 
 import { Block } from "./address.js";
 import { h } from "./dom.js";
 import { ROWS_BITS } from "./layout.js";
 
-const parameters = () => new URLSearchParams(location.hash.slice(1));
+export const parameters = () => new URLSearchParams(location.hash.slice(1));
 
 /** Returns the `range`, the `block` on the map, the chosen `address` and `host`. Without a range, only `host`. */
 export function readView(ranges) {

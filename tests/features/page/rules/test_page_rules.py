@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import pytest
+import trio
 from support.holders import leased
 from support.verbs import answer
 from support.worlds import allocate, world_of
 
 from ringipam.api.cluster import Apply
-from ringipam.api.leases import Allocate, AllocateBlock, Release
-from ringipam.api.views import ShowUsage
+from ringipam.api.leases import Allocate, AllocateBlock, Release, ShowOverview
+from ringipam.api.request import as_json
+from ringipam.api.views import ShowStatus, ShowUsage, Why
 from ringipam.errors import RequestError
 from ringipam.features.page.glances import REFRESH_MS
 from ringipam.features.page.requests import Find, ShowHosts, ShowMap
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
+from sim.assembly import World
 
 RANGE = "10.0.0.0/16"
 
@@ -149,6 +152,72 @@ def test_every_host_says_what_it_has_and_hears():
     assert [host["ranges"][0]["leased"] for host in found.values()] == [5, 7, 9]
     assert [host["hears"] for host in found.values()] == [[1, 2], [0, 2], [0, 1]]
     assert {(host["state"], host["copies"], host["copies_wanted"]) for host in found.values()} == {("up", 2, 2)}
+
+
+def test_a_block_and_a_users_address_are_one_lease_each():
+    world = busy()
+    leased(answer(world, "h2", AllocateBlock("net", 24, None, 5_000)))
+    leased(answer(world, "h3", Allocate("user:ada", None, 5_000)))
+
+    assert [host["leases"] for host in hosts(world).values()] == [5, 7 + 1, 9 + 1]
+
+
+def test_hosts_without_a_ring_count_each_other():
+    world = World(hosts=["h1", "h2", "h3"])
+    world.run_for(3_000)
+
+    status, found = answer(world, "h1", ShowStatus()), answer(world, "h1", ShowHosts())
+
+    assert (status["cluster"], status["peers"]) == (None, {"alive": 2, "suspect": 0, "dead": 0})
+    assert not found["has_ring"]
+    assert [(host["host"], host["hears"]) for host in found["hosts"]] == [("h1", [1, 2]), ("h2", None), ("h3", None)]
+
+
+def test_every_host_knows_that_an_address_rests_on_its_owner():
+    world = busy()
+    [lease] = allocate(world, "h2", ["brief"])
+    answer(world, "h2", Release("brief"))
+    world.run_for(10_000)
+
+    resting = answer(world, "h1", Why(lease.at))
+    world.run_for(25_000)
+    free = answer(world, "h1", Why(lease.at))
+
+    assert resting["rests_s"] == 20
+    assert resting["free"].startswith("it rests for")
+    assert (free["free"], "rests_s" in free) == ("h2 may issue it", False)
+
+
+def overview(world, **query):
+    """The request is made of others, so the simulated host cannot answer it by itself."""
+
+    async def ask(verb):
+        return answer(world, "h1", verb)
+
+    return as_json(trio.run(ShowOverview.operation.parse(query).send, ask))
+
+
+def test_the_overview_filters_by_age_and_lists_a_row_oldest_first():
+    world = busy()
+    for holder in "user:ada", "machine:m1":
+        leased(answer(world, "h2", Allocate(holder, None, 5_000)))
+    world.run_for(60_000)
+    allocate(world, "h1", ["new", "user:bob"])
+    world.crash("h3")
+    world.run_for(15_000)
+
+    assert [row["user"] for row in overview(world, by="user")["rows"]] == ["ada", "bob"]
+    assert [row["user"] for row in overview(world, by="user", older_than=50)["rows"]] == ["ada"]
+    assert [lease["id"] for lease in overview(world, by="machine", name="m1")["leases"]] == ["machine:m1"]
+    assert [lease["id"] for lease in overview(world, by="class", name="container", skip=21)["leases"]] == ["new"]
+    found = overview(world, by="host", name="h3")
+    assert (len(found["leases"]), [copy["host"] for copy in found["copied"]]) == (9, ["h3"])
+
+
+@pytest.mark.parametrize("query", [{"skip": -1}, {"older_than": -1}])
+def test_an_overview_with_a_negative_number_is_refused(query):
+    with pytest.raises(RequestError, match="not -1"):
+        ShowOverview.operation.parse(query)
 
 
 def test_no_host_is_shown_with_more_than_it_owns():
