@@ -86,7 +86,7 @@ class Effects:
     @property
     def has_counted_changes(self) -> bool:
         """Whether this step has changed more than the positions of histories."""
-        return not UNCOUNTED.issuperset(map(type, self._changes))
+        return bool(self._changes) and not UNCOUNTED.issuperset(map(type, self._changes))
 
     def emit(self, effect: Effect) -> None:
         self._effects.append(effect)
