@@ -145,6 +145,7 @@ def test_a_host_that_has_crashed_can_be_removed() -> None:
 
 
 def free_in(cluster: Cluster) -> int:
+    cluster.advance("40s")  # resting addresses are not free
     return sum(host.status()["free"] for host in cluster)
 
 
