@@ -1,11 +1,11 @@
-"""Measures the CPU time and the memory of `ringipam-sim play`, beside an earlier commit.
+"""Measures the CPU time and the peak memory of `ringipam-sim play`.
 
-    python -m benchmarks.playing [--against COMMIT] [--minutes 60] [--hosts 100] [--json]
+    python -m benchmarks.playing [HOSTSxMINUTES ...] [--against COMMIT] [--json]
 
-The hosts are in three zones, and one zone is cut off for the middle third of the time. Each host starts a container a
-minute, which runs for a third of the time. Both versions play this file in turns, so that other load slows them alike.
-Then the working tree plays the file three times as long, with the same containers, to show whether its memory grows.
-With the defaults, all this takes about a quarter of an hour.
+The default sizes are 8 hours of 100 hosts, and one hour of 250 hosts. One host forms the ring, and the others join it,
+which counts too. The hosts are in three zones, and one zone is cut off for the middle third of the time. Each host
+starts a container a minute, which runs for 20 minutes. An earlier commit plays in turns with the working tree, so that
+other load slows both alike.
 """
 
 from __future__ import annotations
@@ -13,11 +13,13 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -27,17 +29,17 @@ from tqdm import tqdm
 from benchmarks.commits import source_of
 from benchmarks.worker import ROOT
 
-RELEASE_0_6 = "b6288507"
+SIZES = (100, 480), (250, 60)
+"""Hosts and simulated minutes."""
 TURN_S = 0.5
-LONGER = 3
 
 FILE = """\
 iprange = "10.32.0.0/16"
 hosts = {{ a = {first_zone}, b = {zone}, c = {zone} }}
 founders = 1
 starts_per_minute = 1
-lifetime = "{third_s}s"
-duration = "{duration_s}s"
+lifetime = "20m"
+duration = "{minutes}m"
 
 [[event]]
 at = "{third_s}s"
@@ -49,7 +51,7 @@ for = "{third_s}s"
 @dataclass(frozen=True)
 class Figures:
     cpu_s: float
-    peak_mb: float
+    peak_mb: int
     served: int
     delayed: int
     refused: int
@@ -84,14 +86,14 @@ class Player:
             raise SystemExit(f"`play` ended with {self._process.returncode}: {self._errors.read().decode()}")
         outcome = json.load(self._answer)
         starts = outcome["served"], outcome["delayed"], outcome["refused"]
-        self.figures = Figures(usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1_024, *starts)
+        self.figures = Figures(round(usage.ru_utime + usage.ru_stime, 1), usage.ru_maxrss // 1_024, *starts)
 
 
-def play_in_turns(sources: dict[str, Path], hosts: int, third_s: int, duration_s: int) -> dict[str, Figures]:
+def play_in_turns(sources: dict[str, Path], hosts: int, minutes: int) -> dict[str, Figures]:
     zone = hosts // 3
     with ExitStack() as stack:
         file = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ringipam-")), "zones.toml")
-        file.write_text(FILE.format(first_zone=hosts - 2 * zone, zone=zone, third_s=third_s, duration_s=duration_s))
+        file.write_text(FILE.format(first_zone=hosts - 2 * zone, zone=zone, third_s=20 * minutes, minutes=minutes))
         players = {name: Player(source, file, stack) for name, source in sources.items()}
         progress = stack.enter_context(tqdm(desc=", ".join(sources), unit=" turns", disable=None, leave=False))
         while playing := [player for player in players.values() if player.figures is None]:
@@ -101,36 +103,30 @@ def play_in_turns(sources: dict[str, Path], hosts: int, third_s: int, duration_s
     return {name: player.figures for name, player in players.items() if player.figures is not None}
 
 
-def main() -> None:
+def _size(text: str) -> tuple[int, int]:
+    found = re.fullmatch(r"([0-9]{1,4})x([0-9]{1,4})", text)
+    if not found or int(found[1]) < 3 or int(found[2]) < 1:
+        raise argparse.ArgumentTypeError("write at least three hosts and one minute, such as 100x60")
+    return int(found[1]), int(found[2])
+
+
+def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--against", default=RELEASE_0_6, metavar="COMMIT", help="the old code; release 0.6")
-    parser.add_argument("--minutes", type=int, default=60, metavar="N", help="simulated; 60")
-    parser.add_argument("--hosts", type=int, default=100, metavar="N", help="100")
-    parser.add_argument("--json", action="store_true", help="machine-readable")
-    options = parser.parse_args()
-    if options.minutes < 1 or options.hosts < 3:
-        parser.error("it takes at least one minute and three hosts")
-    duration_s = 60 * options.minutes
-    longer = f"new, {LONGER} times as long"
-    with source_of(options.against, ("ringipam", "sim")) as old:
-        figures = play_in_turns({"old": old, "new": ROOT}, options.hosts, duration_s // 3, duration_s)
-    print(f"old: {figures['old']}\nnew: {figures['new']}\nnow {LONGER} times as long", file=sys.stderr)
-    figures |= play_in_turns({longer: ROOT}, options.hosts, duration_s // 3, LONGER * duration_s)
-    ratios = {
-        "CPU time: new / old": figures["new"].cpu_s / figures["old"].cpu_s,
-        f"memory: {longer} / new": figures[longer].peak_mb / figures["new"].peak_mb,
-    }
-    if options.json:
-        shown = {name: asdict(row) for name, row in figures.items()}
-        print(json.dumps({"old": options.against, "figures": shown, "ratios": ratios}, indent=1))
-        return
-    print(f"{options.hosts} hosts for {options.minutes} minutes; old is {options.against}\n")
-    print("| | CPU seconds | peak MB | served | delayed | refused |\n|---|---|---|---|---|---|")
-    for name, row in figures.items():
-        print(f"| {name} | {row.cpu_s:.1f} | {row.peak_mb:.0f} | {row.served} | {row.delayed} | {row.refused} |")
-    print()
-    for name, ratio in ratios.items():
-        print(f"{name}: {ratio:.2f}")
+    parser.add_argument("sizes", type=_size, nargs="*", default=SIZES, metavar="HOSTSxMINUTES", help="100x480 250x60")
+    parser.add_argument("--against", metavar="COMMIT", help="also play with this code")
+    parser.add_argument("--json", action="store_true", help="one object a line")
+    options = parser.parse_args(arguments)
+    with ExitStack() as stack:
+        sources = {"working tree": ROOT}
+        if options.against:
+            sources[options.against] = stack.enter_context(source_of(options.against, ("ringipam", "sim")))
+        if not options.json:
+            print("| hosts | minutes | code | CPU seconds | peak MB | served | delayed | refused |")
+            print("|---|---|---|---|---|---|---|---|")
+        for hosts, minutes in options.sizes:
+            for code, figures in play_in_turns(sources, hosts, minutes).items():
+                row = {"hosts": hosts, "minutes": minutes, "code": code} | asdict(figures)
+                print(json.dumps(row) if options.json else f"| {' | '.join(map(str, row.values()))} |", flush=True)
 
 
 if __name__ == "__main__":
