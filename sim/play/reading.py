@@ -67,7 +67,7 @@ def load(path: Path) -> Deployment:
     top = Table.read(path)
     top.allow(KEYS)
     roster = Roster()
-    ranges = top.need("iprange", read_ranges, '"10.32.0.0/22"')
+    ranges = top.need("iprange", _ranges, '"10.32.0.0/22"')
     hosts = tuple(top.need("hosts", roster.add, "3"))
     founders = top.get("founders", partial(check_founders, hosts), len(hosts))
     duration_ms = top.need("duration", _length, '"30m"')
@@ -243,6 +243,12 @@ def _rates(table: Table, roster: Roster) -> dict[str, float]:
 
 
 # ── values ────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _ranges(value: object) -> tuple[Cidr, ...]:
+    if not isinstance(value, str | list):
+        raise RequestError(f'write a range in quotes, "10.32.0.0/22", or a list of ranges, not {value!r:.40}')
+    return read_ranges(value)
 
 
 def _length(value: object) -> int:

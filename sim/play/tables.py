@@ -63,8 +63,9 @@ class Table:
         try:
             yield
         except RequestError as error:
-            names_key = error.message.startswith(f"{key} ")
-            raise self.error([key], error.message if names_key else f"{key}: {error.message}") from None
+            if error.message.startswith(f"{key} ") or not key.isprintable():
+                raise self.error([key], error.message) from None
+            raise self.error([key], f"{key}: {error.message}") from None
 
     def table(self, key: str) -> Table:
         values = self.values.get(key, {})

@@ -58,6 +58,7 @@ SPLIT = 'split = [["rack1"], ["rack2"]]\nfor = "15m"'
         ('"10.32.0.0/22"', "[]", 1, "iprange needs at least one range"),
         ('"10.32.0.0/22"', '["10.32.0.0/22", "10.32.1.0/24"]', 1, "10.32.1.0/24 lies inside"),
         ('"10.32.0.0/22"', '[["10.32.0.0/22"]]', 1, "must be text, not list"),
+        ('"10.32.0.0/22"', '{ "10.32.0.0/22" = 1 }', 1, "or a list of ranges"),
         ("rack1 = 3", "rack1 = 249", 2, "at most 250 hosts"),
         ("= 60", "= 60\nnetworks = 2", 4, "write a list of names"),
         ("= 60", '= 60\nnetworks = ["Web!"]', 4, "the name of a network"),
