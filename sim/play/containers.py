@@ -97,10 +97,14 @@ class Containers(Checker):
 
     def unserved_on(self, hosts: Sequence[str], pool: str) -> int:
         """How many more containers would be running if there had been addresses for them."""
+        if not any(self._unserved.values()):  # it is asked ten times a second, and nearly always in vain
+            return 0
         return sum(len(self._unserved.get((host, pool), ())) for host in hosts)
 
     def waiting_on(self, hosts: Sequence[str], pool: str) -> int:
         """How many starts have no address yet."""
+        if not self.waiting:
+            return 0
         starts = (start for host in hosts for start in self._starting[host].values())
         return sum(start.lacks_address for start in starts if start.pool == pool)
 

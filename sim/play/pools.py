@@ -31,8 +31,8 @@ def read_networks(top: Table, ranges: Sequence[Cidr]) -> tuple[CreateNetwork, ..
 
 
 def _named_networks(names: object) -> list[CreateNetwork]:
-    listed = names if isinstance(names, list) else [names]
-    if not all(isinstance(name, str) for name in listed):
+    listed = [names] if isinstance(names, str) else names
+    if not isinstance(listed, list) or not all(isinstance(name, str) for name in listed):
         raise RequestError('write a list of names, ["web", "db"], or a table: { web = { size = 22 } }')
     return [CreateNetwork(check_network_name(typed(name))) for name in listed]
 

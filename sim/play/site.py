@@ -61,7 +61,7 @@ class Site:
         seed: int,
         *,
         networks: Sequence[CreateNetwork] = (),
-        joined: Callable[[int, int], object] = lambda done, total: None,
+        joined: Callable[[int, int], object] | None = None,
         keeps_logs: bool = False,
     ) -> None:
         self.roster = roster
@@ -84,16 +84,21 @@ class Site:
         self.splits: list[Sides] = []
         self.retired: set[str] = set()
         """The hosts that a test has told to leave, or has removed."""
+        self._is_founded = False
+        if joined is not None:
+            self._report_founding(joined)
         for name in founders:
             self._launch(name)
         self.perform(founders[0], Prime(TIMEOUT_MS))
         self.settle()
+        self._is_founded = True
         for number, name in enumerate(self._joiners, 1):
             self.join(name)
             self.await_share(name)
             self.settle()
             world.forget_past()
-            joined(number, len(self._joiners))
+            if joined is not None:
+                joined(number, len(self._joiners))
         if plan is not None:
             try:
                 self.perform(founders[0], Apply(plan))
@@ -103,6 +108,12 @@ class Site:
         if networks:
             self._create(founders[0], networks)
         self._zero = world.loop.now
+
+    def _report_founding(self, joined: Callable[[int, int], object]) -> None:
+        """Many founders need a minute of CPU time for a few simulated milliseconds, and Ctrl-C waits for `joined`."""
+        if not self._is_founded:
+            joined(0, len(self._joiners))
+            self.world.loop.after(1, self._report_founding, joined)
 
     def _create(self, host: str, networks: Sequence[CreateNetwork]) -> None:
         for network in networks:

@@ -399,3 +399,24 @@ def test_a_plan_with_the_tables_of_all_features_is_taken(how: str) -> None:
     done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=300, check=False)
 
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_ctrl_c_need_not_wait_until_the_founders_have_their_ring(monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupt(task: str, done: int, total: int) -> None:
+        if settling:
+            tasks.append(task)
+            raise KeyboardInterrupt
+
+    def settle_noted(site: Site) -> None:
+        settling.append(site)
+        settle(site)
+
+    settling: list[Site] = []
+    tasks: list[str] = []
+    settle = Site.settle
+    monkeypatch.setattr(Site, "settle", settle_noted)
+
+    with pytest.raises(KeyboardInterrupt):
+        play(load(Path(saved(SMALL))), 1, interrupt)
+
+    assert tasks == ["forming the ring"]

@@ -38,6 +38,8 @@ class Duplicates(Part):
 
     def has_twins(self, peer: str) -> bool:
         """Whether two processes of a peer are linked. Soon one link ends, or each process is told of the other."""
+        if len(self._links) == len(self._by_peer):  # each link is the only one of its peer
+            return False
         hellos = [link.hello for link in self._links.values() if link.peer == peer and link.hello]
         return len({(hello.boot, hello.nonce) for hello in hellos}) > 1
 
