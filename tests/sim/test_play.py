@@ -19,7 +19,6 @@ import pytest
 from ringipam.core.wire.leases import PastLease
 from ringipam.model.lease import Lease
 from sim.__main__ import main
-from sim.assembly import World
 from sim.mutants import applied
 from sim.play.answer import in_words
 from sim.play.chart import page
@@ -29,6 +28,7 @@ from sim.play.player import play, play_once
 from sim.play.reading import load
 from sim.play.site import Site
 from sim.play.times import parse_ms
+from sim.world.cluster import BareWorld
 from sim.world.requests import Request
 
 SMALL = """\
@@ -256,10 +256,10 @@ def test_a_run_keeps_nothing_of_the_containers_that_have_ended() -> None:
 
     def count(task: str, done_ms: int, total_ms: int) -> None:
         if done_ms in (60_000, 240_000):
-            [world] = [found for found in gc.get_objects() if isinstance(found, World) and found not in others]
+            [world] = [found for found in gc.get_objects() if isinstance(found, BareWorld) and found not in others]
             alive[done_ms] = sum(isinstance(found, kinds) for found in reached_from(world))
 
-    others = [found for found in gc.get_objects() if isinstance(found, World)]
+    others = [found for found in gc.get_objects() if isinstance(found, BareWorld)]
     play(load(Path(saved(SMALL.replace('"40s"', '"4m"')))), 1, count)
 
     assert 0 < alive[240_000] < 1.3 * alive[60_000]
