@@ -15,7 +15,7 @@ from sim.play.times import HOUR_MS, time_text
 HEADINGS = ("from", "to", "what happens", "side", "served", "delayed", "refused", "longest wait")
 TEXT_COLUMNS = 4
 CHANGES = {"iprange": "A larger range", "pool": "A larger pool", "founders": "Forming the ring together"}
-HALF_SIZE = {"too small": " Half the size is not enough.", "unknown": " A smaller size may be enough too.", None: ""}
+HALF_SIZE = {"too small": " Half the size was not enough.", "unknown": " A smaller size may be enough too.", None: ""}
 DIP = 0.75
 """A side that had less than this part of what was left came closer to running dry than its end shows."""
 DAY_MS = 24 * HOUR_MS
@@ -81,7 +81,10 @@ def explained(reserve: Reserve) -> list[str]:
     lines = [f"The side {reserve.side} was cut off {when}, and began with {free}{where}."]
     if reserve.lasted_ms is not None:
         return [*lines, f"It ran dry after {time_text(reserve.lasted_ms)}, and lacked {reserve.lacked}."]
-    return [*lines, _forecast(reserve)]
+    lines.append(_forecast(reserve))
+    if reserve.has_later_host_events:
+        lines.append("That leaves out the hosts that join, go down or depart later.")
+    return lines
 
 
 def _forecast(reserve: Reserve) -> str:
@@ -117,7 +120,7 @@ def advice(outcome: Outcome) -> list[str]:
         return []
     if not outcome.refused_for_lack:
         has_run_dry = any(reserve.lacked for reserve in outcome.reserves)
-        return ["No start was refused for lack of an address, so the sizes are just enough."] if has_run_dry else []
+        return ["No start was refused for lack of an address."] if has_run_dry else []
     lines = [f"{_refused(sum(outcome.refused_for_lack.values()))} for lack of an address."]
     lines += map(_tried, outcome.trials)
     for change, why in outcome.untried.items():

@@ -37,6 +37,7 @@ svg text { font-size: 13px; fill: #444 }
 polyline { vector-effect: non-scaling-stroke }
 table { border-collapse: collapse; width: 100%; margin-bottom: 1em }
 th, td { padding: .3em .6em; border-bottom: 1px solid #ddd; text-align: left }
+td:first-child { min-width: 5em }
 tbody th { background: #eee; font-weight: normal }
 tr > :nth-child(n+2) { text-align: right; font-variant-numeric: tabular-nums; overflow-wrap: normal }
 .legend span { margin-right: 1.2em; display: inline-block }

@@ -12,10 +12,12 @@ from __future__ import annotations
 from math import inf
 
 from sim.play.containers import Containers
-from sim.play.deployment import Deployment, Isolation
+from sim.play.deployment import Deployment, Event, Isolation, Kind
 from sim.play.forecast import Use
 from sim.play.outcome import Reserve
 from sim.play.site import LOOK_MS, Site
+
+OUTAGES = (Kind.CRASH, Kind.REBOOT, Kind.LOSE_DISK, Kind.LEAVE, Kind.REMOVE)
 
 
 def watch_sides(site: Site, deployment: Deployment, containers: Containers) -> list[ReserveWatch]:
@@ -71,6 +73,11 @@ class ReserveWatch:
         reserve.has_lost_hosts = not self._peers_at_start <= self._site.running_among(reserve.hosts)
         if reserve.lasted_ms is None and not reserve.has_lost_hosts:
             self._forecast()
+            reserve.has_later_host_events = any(map(self._changes_hosts_later, self._deployment.events))
+
+    def _changes_hosts_later(self, event: Event) -> bool:
+        strikes_side = event.kind in OUTAGES and not set(event.hosts).isdisjoint(self.reserve.hosts)
+        return event.end_ms >= self.reserve.until_ms and (strikes_side or event.kind is Kind.JOIN)
 
     def _forecast(self) -> None:
         reserve = self.reserve

@@ -80,7 +80,7 @@ def test_the_advice_names_the_smallest_range() -> None:
 
     outcome = played()
 
-    assert follow(outcome) == 'iprange = "10.32.0.0/22". Half the size is not enough.'
+    assert follow(outcome) == 'iprange = "10.32.0.0/22". Half the size was not enough.'
     assert "Played again with founders = 2: not enough, 69 refused." in advice(outcome)
     assert [(tried.change, tried.helps) for tried in outcome.reserves[1].alternatives] == [
         ("iprange", True),
@@ -93,7 +93,7 @@ def test_the_advice_names_the_smallest_range() -> None:
 def test_a_range_that_is_too_small_without_a_split_gets_advice() -> None:
     save(TWO, 130, event='at = "0s", delay = "1ms"')
 
-    assert follow(played()) == 'iprange = "10.32.0.0/24". Half the size is not enough.'
+    assert follow(played()) == 'iprange = "10.32.0.0/24". Half the size was not enough.'
 
 
 def test_a_list_keeps_its_other_ranges() -> None:
@@ -142,6 +142,16 @@ def test_the_answer_says_if_nothing_is_enough() -> None:
     assert outcome.advice is None
     assert all(trial.refused_for_lack for trial in outcome.trials)
     assert advice(outcome)[-1].startswith("Nothing that was played is enough.")
+
+
+def test_no_range_is_enough_for_a_host_that_joins_and_needs_more_than_the_largest_share() -> None:
+    events = 'at = "0s", join = { b = 1 } }, { at = "3s", split = ["b"]'
+    save('iprange = "10.32.0.0/12"\nhosts = { a = 1 }', 4_100, event=events)
+
+    *_, verdict, reason = advice(played())
+
+    assert verdict.startswith("Nothing that was played is enough.")
+    assert reason == "The share of a host that joins has at most 4096 addresses."
 
 
 def test_starts_that_are_refused_for_another_reason_get_no_advice() -> None:

@@ -83,6 +83,12 @@ def test_a_use_that_levels_off_at_all_that_a_side_has_gets_no_promise(tmp_path: 
     assert "it might run dry" in explained(side)[-1]
 
 
+def test_a_forecast_says_that_it_leaves_out_a_later_reboot(tmp_path: Path) -> None:
+    [side] = sides(tmp_path, "starts_per_minute.b = 6", ['at = "20s", reboot = "b", for = "2s"'], SHORT_S)
+
+    assert explained(side)[-1] == "That leaves out the hosts that join, go down or depart later."
+
+
 @pytest.mark.parametrize("seed", range(times(1, 40)))
 def test_the_forecast_for_a_drawn_load_comes_true(tmp_path: Path, seed: int) -> None:
     draw = Random(seed)
