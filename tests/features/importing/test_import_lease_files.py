@@ -95,6 +95,14 @@ def test_a_damaged_row_of_kea_is_refused(run: Run, tmp_path: Path, line: str, wh
     assert why in problem["text"]
 
 
+def test_a_lease_from_keas_api_is_no_reservation(run: Run, tmp_path: Path) -> None:
+    text = '{"arguments": {"ip-address": "10.41.0.5", "hw-address": "02:00:5e:10:00:05", "valid-lft": 60, "state": 2}}'
+
+    [problem] = planned(run, saved(tmp_path, text), *LENGTHS)["problems"]
+
+    assert "import Kea's lease file" in problem["text"]
+
+
 def test_dnsmasqs_leases(run: Run, tmp_path: Path) -> None:
     text = (
         f"{LATER} 02:00:5e:10:00:10 10.41.0.10 desk 01:02:00:5e:10:00:10\n"

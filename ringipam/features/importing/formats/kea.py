@@ -192,6 +192,8 @@ class _Reader:
 
     def _read_object(self, value: dict[str, Any], place: str, gateway: str) -> None:
         found = self._found
+        if "valid-lft" in value:
+            raise RequestError("this is a lease, which may have ended, and no reservation: import Kea's lease file")
         try:
             settings = convert(value, _Object)
         except ValidationError as error:
