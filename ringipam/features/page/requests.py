@@ -117,9 +117,7 @@ def _sought(text: str) -> str:
 
 
 class HitsReport(Report):
-    leases: Annotated[
-        list[LeaseReport], about("At most 20: first those whose id is the text, oldest first.")
-    ]
+    leases: Annotated[list[LeaseReport], about("At most 20: first those whose id is the text, oldest first.")]
     matches: Annotated[int, about("How many there are in all.")]
     copied: list[CopyReport]
     missing: Missing
