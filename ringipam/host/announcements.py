@@ -108,7 +108,8 @@ class Announcements:
                         continue
                     found = {}  # the interface is down
                 for place in places:
-                    if place.address not in found and self._rivals.pop(place, None):
+                    if place.address not in found and place in self._rivals:
+                        del self._rivals[place]
                         self._schedule([place], *ANNOUNCED_S)  # neighbours may have heard the rival last
 
     def _announce_due(self) -> None:

@@ -128,7 +128,7 @@ def test_a_block_that_is_being_searched_for_a_request_is_not_given_away() -> Non
     solo = Network(Solo("10.0.0.0/25")).solo
     solo.link(B)
     whole = parse_cidr("10.0.0.0/25").range
-    solo.ask(AllocateBlock("net", 26, None, 5_000))
+    solo.submit(AllocateBlock("net", 26, None, 5_000))
 
     first = solo.receive(B, SpaceRequest(1, *whole, 64, True, True, 1_000, any_block=True))
     second = solo.receive(B, SpaceRequest(2, *whole, 64, True, True, 1_000, any_block=True))
