@@ -89,6 +89,7 @@ def test_keas_leases_of_ipv6(run: Run, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "why"),
     [("10.41.0.10,02:00:5e:10:00:10,,3600\n", "expire is not a whole number"), (row(10, "a", state=9), "state 9")],
+    ids=["short", "state"],
 )
 def test_a_damaged_row_of_kea_is_refused(run: Run, tmp_path: Path, line: str, why: str) -> None:
     [problem] = planned(run, saved(tmp_path, KEA_4 + line), *LENGTHS)["problems"]
