@@ -297,5 +297,5 @@ def _forecast(hours: float | None) -> str:
     if hours is None or hours > HOURS_SHOWN_MAX:
         return ""
     if hours < 1.5:
-        return f"{hours * 60:.0f} min"
+        return f"{max(1, hours * 60):.0f} min"
     return f"{hours:.0f} h" if hours < 48 else f"{hours / 24:.0f} days"

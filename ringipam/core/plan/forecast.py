@@ -3,6 +3,7 @@
 Only growth that goes on counts. For example, 2,000 leases in one minute, and none since, say nothing about the next
 hour. So a period is cut into thirds, and its growth is *steady* only as far as each third has it. A burst lies in one
 third, or in two. The periods are the last hour, for slow growth, and the last minutes, for growth that has just begun.
+Containers that come and go make the count swing, so growth beside a burst must also exceed these swings.
 """
 
 from __future__ import annotations
@@ -52,8 +53,24 @@ class Trend:
 
 def _without_bursts(leased: Sequence[int]) -> float:
     average = _per_hour(leased)
-    steady = max(0.0, _slowest_part(leased), _slowest_part(leased[-SAMPLES_MIN:]))
-    return average if average <= UNEVEN * steady else steady
+    periods = leased, leased[-SAMPLES_MIN:]
+    if average <= UNEVEN * max(0.0, *map(_slowest_part, periods)):
+        return average
+    swing = _swing(leased)
+    return max(_beyond_chance(period, swing) for period in periods)
+
+
+def _swing(leased: Sequence[int]) -> int:
+    """How far the count falls in a minute. The largest fall is left out, as it can be the end of one large job."""
+    falls = sorted(max(0, before - after) for before, after in pairwise(leased))
+    return falls[-2]
+
+
+def _beyond_chance(leased: Sequence[int], swing: int) -> float:
+    """The steady growth per hour, or 0 if a third grows by no more than a swing."""
+    rate = _slowest_part(leased)
+    part_h = (len(leased) - 1) // PARTS * SAMPLE_MS / 3_600_000
+    return rate if rate * part_h > swing else 0.0
 
 
 def _slowest_part(leased: Sequence[int]) -> float:

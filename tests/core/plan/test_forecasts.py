@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from random import Random
 from typing import Any
 
 import pytest
@@ -51,6 +52,25 @@ def test_steady_growth_counts_also_in_steps(every: int) -> None:
 
 def test_a_burst_adds_nothing_to_steady_growth() -> None:
     assert set(rates(lambda minute: minute + 2_000 * (minute > 4))[9:]) == {60}
+
+
+def swinging(seed: int, leased_at: Callable[[int], int]) -> list[float | None]:
+    """The rates while containers come and go."""
+    chance = Random(seed)
+    return rates(lambda minute: leased_at(minute) + round(chance.gauss(300, 15)))
+
+
+def test_containers_that_come_and_go_do_not_revive_a_burst() -> None:
+    full_within_a_day = 1_800 / 24
+
+    later = [rate for seed in range(50) for rate in swinging(seed, lambda minute: 2_000 * (minute > 60))[71:]]
+
+    assert sum(rate >= full_within_a_day for rate in later) <= len(later) / 1_000
+
+
+def test_growth_that_has_just_begun_counts_while_containers_come_and_go() -> None:
+    for seed in range(50):
+        assert swinging(seed, lambda minute: 50 * max(0, minute - 60))[70]
 
 
 def test_a_decline_is_shown_and_gives_no_forecast() -> None:
