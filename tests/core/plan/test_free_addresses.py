@@ -50,6 +50,18 @@ def test_blocks_and_resting_addresses_are_free_nowhere(pools: dict[str, Pool], i
     assert agreed_free(world, *world.hosts) == issuable - leased
 
 
+def test_hosts_agree_on_what_is_free_beside_a_pool_for_other_hosts() -> None:
+    world = world_of(hosts=3, address_range="10.0.0.0/20")
+    answer(world, "h1", Apply(Plan({"gpu": Pool("10.0.15.0/24", hosts=("gpu",))})))
+    world.run_for(45_000)
+
+    statuses = {name: answer(world, name, ShowStatus()) for name in world.hosts}
+
+    assert len({status["range_free"] for status in statuses.values()}) == 1
+    for peer in answer(world, "h1", ShowPeers())["peers"]:
+        assert peer["free"] == statuses[peer["name"]]["free"]
+
+
 def test_the_blocks_of_a_host_of_the_release_before_are_not_free() -> None:
     world = with_old_host()
     answer(world, "h3", AllocateBlock("net", 28, None, 5_000))
