@@ -218,20 +218,28 @@ def test_a_host_hears_who_else_claims_its_addresses_and_nothing_else(machines: l
     assert host.call(partial(trio.run, hear)) == Claimed(host.device, address, other.mac)
 
 
+async def first_claims(listening: Machine, address: int) -> list[Claimed]:
+    """Wait until a machine hears an announcement of the address, for at most 20 s."""
+    claims = []
+
+    async def listen() -> None:
+        listener = Listener(claims.append)
+        listener.watch([(listening.device, address)])
+        with trio.move_on_after(20):
+            async with running(listener.run):
+                while not claims:
+                    await trio.sleep(0.1)
+
+    await trio.to_thread.run_sync(listening.call, partial(trio.run, listen))
+    return claims
+
+
 def test_an_address_that_ended_in_a_pause_is_announced_for_seconds(machines: list[Machine]) -> None:
     """Another host has had it meanwhile, and its clients ignore what is announced in the next second."""
     host, other, _ = machines
     place = Interface(host.device, *parse_interface("192.168.77.100/24"))
     put_address(host.netlink, *place, 60)
     claims = []
-
-    async def listen() -> None:
-        listener = Listener(claims.append)
-        listener.watch([(other.device, place.address)])
-        with trio.move_on_after(20):
-            async with running(listener.run):
-                while not claims:
-                    await trio.sleep(0.1)
 
     async def pause_and_go_on() -> None:
         announcements = Announcements(None)
@@ -241,11 +249,52 @@ def test_an_address_that_ended_in_a_pause_is_announced_for_seconds(machines: lis
             announcements.put(place, now_s() + 60)
             announcements.repeat()  # the other hosts are back
             await trio.sleep(0.3)
-            await trio.to_thread.run_sync(other.call, partial(trio.run, listen))
+            claims.extend(await first_claims(other, place.address))
 
     host.call(partial(trio.run, pause_and_go_on))
 
     assert claims[:1] == [Claimed(other.device, place.address, host.mac)]
+
+
+def test_an_address_is_announced_for_seconds_when_the_other_hosts_are_back(machines: list[Machine]) -> None:
+    """A host that had the address during a split may announce it once more before it gives it up."""
+    host, other, _ = machines
+    place = Interface(host.device, *parse_interface("192.168.77.100/24"))
+    put_address(host.netlink, *place, 60)
+    claims = []
+
+    async def meet_again() -> None:
+        announcements = Announcements(None)
+        async with running(announcements.run):
+            announcements.put(place, now_s() + 60)
+            await trio.sleep(ANNOUNCED_S[-1] + 1)
+            announcements.repeat()
+            await trio.sleep(0.3)
+            claims.extend(await first_claims(other, place.address))
+
+    host.call(partial(trio.run, meet_again))
+
+    assert claims[:1] == [Claimed(other.device, place.address, host.mac)]
+
+
+def test_an_address_is_announced_again_after_its_rival_has_gone(machines: list[Machine]) -> None:
+    host, rival, client = machines
+    address, prefix_len = parse_interface("192.168.77.100/24")
+    put_address(host.netlink, host.device, address, prefix_len, 60)
+    claims = []
+
+    async def outlast_the_rival() -> None:
+        announcements = Announcements(None)
+        async with running(announcements.run):
+            announcements.put(Interface(host.device, address, prefix_len), now_s() + 60)
+            await trio.sleep(ANNOUNCED_S[-1] + 1)
+            await trio.to_thread.run_sync(announce, rival, "192.168.77.100")
+            await trio.sleep(0.5)  # the host defends the address at once
+            claims.extend(await first_claims(client, address))
+
+    host.call(partial(trio.run, outlast_the_rival))
+
+    assert claims[:1] == [Claimed(client.device, address, host.mac)]
 
 
 def test_a_busy_daemon_misses_no_answer_to_a_search(machines: list[Machine]) -> None:

@@ -111,6 +111,16 @@ def test_hosts_that_want_the_last_blocks_at_once_do_not_pass_them_around() -> No
     assert max(grants.values()) == 1
 
 
+def test_no_part_of_a_leased_block_is_given_as_a_last_block() -> None:
+    world = world_of(hosts=2, address_range="10.0.0.0/23")
+    answer(world, "h1", Release("first"))
+    world.run_for(31_000)
+    for host in world.hosts:
+        answer(world, host, AllocateBlock(host, 24, None, 5_000))
+
+    refusal(world, "h1", AllocateBlock("small", 26, None, 5_000), NoSpaceError)
+
+
 def test_a_resting_block_stays_with_its_owner_and_is_given_after_its_rest() -> None:
     world = world_of(hosts=2, address_range="10.0.0.0/23")
     block = answer(world, "h2", AllocateBlock("old", 24, None, 5_000)).lease.block
