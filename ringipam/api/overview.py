@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from glob import escape
 from typing import Any
 
-from ringipam.model.lease import EVERY_LEASE, MACHINE, USER, Lease, LeaseFilter, machine_of
+from ringipam.model.lease import MACHINE, USER, Lease, LeaseFilter, machine_of
 from ringipam.model.times import time_text
 
 LISTED_MAX = 100
@@ -22,10 +23,10 @@ GROUPED: dict[str, Callable[[Lease], str]] = {
 def candidates(by: str, name: str) -> LeaseFilter:
     """Return which leases can be in the rows, or in the row `name`. The hosts need not send their other leases."""
     if by == "user":
-        return LeaseFilter(class_=USER)
+        return LeaseFilter(id=f"*:{escape(name)}" if name else "", class_=USER)
     if by == "machine":
-        return LeaseFilter(id=f"{MACHINE}:*")
-    return LeaseFilter(class_=name) if by == "class" else EVERY_LEASE
+        return LeaseFilter(id=f"{MACHINE}:{escape(name)}*")
+    return LeaseFilter(class_=name) if by == "class" else LeaseFilter(host=name)
 
 
 def overview(leases: Iterable[Lease], by: str) -> list[dict[str, Any]]:

@@ -33,7 +33,7 @@ const isSoonFull = (area) => hasForecast(area) && area.full_in_hours <= SOON_H &
 /** The pool or range of a warning about space, if it has enough once all hosts are counted. Otherwise null. */
 function withSpaceElsewhere(text, areas) {
   const [, name] = OF_LITTLE_SPACE.exec(text) ?? OF_A_FORECAST.exec(text) ?? [];
-  const area = areas?.find((one) => (one.pool || one.cidr) === name);
+  const area = areas?.find(({ pool, cidr }) => (pool || cidr) === name);
   if (!area) return null;
   if (area.hosts.some((host) => !host.reachable && host.age_s === null)) return name;
   const isShort = OF_A_FORECAST.test(text) ? isSoonFull(area) : shareOf(area) >= ALMOST_FULL;
@@ -205,7 +205,8 @@ function poolAnswer(areas) {
   const isRest = isBesidePools(area, areas);
   const name = isRest ? `The rest of ${area.cidr}` : area.pool || area.cidr;
   const counted = `${number(area.leased)} of ${number(sizeOf(area))} ${isRest ? "addresses outside its pools" : "addresses"}`;
-  const rest = [`${counted} ${area.leased === 1 ? "is" : "are"} leased, ${number(area.free)} free. `, old && `${old} `, linkTo(area.cidr, "Show on the map")];
+  const figures = `${counted} ${area.leased === 1 ? "is" : "are"} leased, ${number(area.free)} free. `;
+  const rest = [figures, old && `${old} `, linkTo(area.cidr, "Show on the map")];
   if (isFull(area)) return ["bad", `${name} is full`, rest];
   const isTight = shareOf(area) >= ALMOST_FULL || isSoonFull(area);
   const level = isTight ? "bad" : "good";

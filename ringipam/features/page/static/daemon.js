@@ -76,7 +76,9 @@ export class Source {
       (error) => [this.answer, error],
     );
     if (this.#loading !== loading) return; // a newer question has replaced it
-    this.#restsUntil = now + Math.min(this.pauseMsMax, Math.max(this.pauseMs, PAUSE_FACTOR * answerMs(path + query)));
+    const hasTimedOut = failure && performance.now() - now >= TIMEOUT_MS;
+    const tookMs = hasTimedOut ? TIMEOUT_MS : answerMs(path + query);
+    this.#restsUntil = now + Math.min(this.pauseMsMax, Math.max(this.pauseMs, PAUSE_FACTOR * tookMs));
     this.#loading = null;
     this.#isStale ||= Boolean(failure);
     Object.assign(this, { answer, failure });

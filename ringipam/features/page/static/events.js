@@ -74,7 +74,7 @@ export function noteHosts(before, after) {
 function showEvents() {
   // The log arrives later than what the page sees itself, and has only whole seconds.
   const second = (event) => Math.floor(event.at / 1000);
-  events = events.sort((one, other) => second(one) - second(other)).slice(-EVENTS_MAX);
+  events = events.sort((left, right) => second(left) - second(right)).slice(-EVENTS_MAX);
   const shown = events.filter((event) => event.level !== "info" || !byId("only-warnings").checked);
   const line = ({ key, at, level, text }) =>
     h(

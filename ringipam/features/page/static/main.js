@@ -92,7 +92,7 @@ function take(answer) {
   const states = (one) => one.hosts.map((host) => host.peer + host.state).join();
   const isUrgent = !hosts || Boolean(outage) || states(hosts) !== states(answer);
   // A rest ends without a commit, so `changes` does not show that.
-  const resting = (one) => sum(one.hosts, (host) => sum(host.ranges, (share) => share.resting));
+  const resting = (answer) => sum(answer.hosts, (host) => sum(host.ranges, (share) => share.resting));
   const hasChanged = isUrgent || hosts.changes !== answer.changes || resting(hosts) !== resting(answer);
   if (hasChanged) for (const source of sources()) source.outdate(isUrgent);
   if (hosts) noteHosts(hosts, answer);

@@ -76,7 +76,7 @@ function holderHits(leases) {
 function textHits(text, block, found, records) {
   const { hosts, areas } = names();
   const named = (items, name) =>
-    items.filter((one) => one[name].toLowerCase().includes(text.toLowerCase())).slice(0, NAMES_MAX);
+    items.filter((item) => item[name].toLowerCase().includes(text.toLowerCase())).slice(0, NAMES_MAX);
   const inDns = records.filter(({ address }) => !found.leases.some((lease) => lease.address === address));
   const hits = [
     ...(block ? [hit({ at: block }, `${block}`, soft("show this block"))] : []),
