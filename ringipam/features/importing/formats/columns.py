@@ -134,6 +134,8 @@ class _Recogniser:
             return IS_GATEWAY
         if self._is_of_phpipam and self._keys[at] == "device":
             return "aside"
+        if self._keys[at] == "tag" and (self._is_of_phpipam or _most(STATE.fullmatch, cells)):
+            return "status"
         if role in ("gateway", "service") and cells and not any(map(ADDRESS.search, cells)):
             return ""  # "Router" and "DNS" can have names
         return "" if role == "name" and cells and all(map(kind.is_answer, cells)) else role

@@ -23,13 +23,13 @@ TITLES = {
     "mac": r"(mac|hw|hardware|ethernet|physical)(addr|address|adresse)|mac|ether",
     "name": "|".join(NAMES),
     "note": r"descriptions?|desc|notes?|comments?|remarks?|purpose|beschreibung|bemerkung(en)?|kommentare?|notiz(en)?",
-    "status": r"(ip|address|lease|binding)?(status|state)|tag",
+    "status": r"(ip|address|lease|binding)?(status|state)",
     "gateway": rf"{IP}(default|standard|std)?(gateway|gw|router){IP}|defaultroute",
     "service": rf"(primary|secondary)?(dns|ntp|nameserver|dhcp(?=server|relay))(servers?|relay|s)?[12]?(ip)?"
     rf"|(broadcast|bcast){IP}|wildcard(mask)?",
     "network": r"nat(inside|outside)|vlan(id|tag)?|vrf",
     "aside": r"id|(switch)?port|tenant|role|assigned|owner|location|site|room|rack|interface"
-    r"|section|tags|tenantgroup|fwobject|(device)?(type|typ)|category|vendor|manufacturer|hersteller|modell?|os|platform"
+    r"|section|tags?|tenantgroup|fwobject|(device)?(type|typ)|category|vendor|manufacturer|hersteller|modell?|os|platform"
     r"|created|last(seen|updated)|expires?",
 }
 """Role → its titles, in lower case and with letters and digits only.
