@@ -76,7 +76,7 @@ def _figures(status: Mapping[str, Any]) -> Iterator[Metric]:
         reachable.add_metric([shown["range"]], shown["range_free"])
     yield addresses
     yield reachable
-    yield _by_state("ringipam_peers", "Other members.", status["peers"])
+    yield _by_state("ringipam_peers", "Other hosts.", status["peers"])
     states = {state: int(status["state"] == state) for state in STATES}
     yield _by_state("ringipam_state", "1 for the node's state.", states)
     yield GaugeMetricFamily("ringipam_leases", "Leases of this node.", status["leases"])
