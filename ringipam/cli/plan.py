@@ -290,7 +290,7 @@ def _age(counted: Mapping[str, Any]) -> str:
 
 
 def _rate(per_hour: float | None) -> str:
-    return "not known yet" if per_hour is None else f"{per_hour:+.0f}"
+    return "not known yet" if per_hour is None else f"{per_hour:+,.0f}"
 
 
 def _forecast(hours: float | None) -> str:

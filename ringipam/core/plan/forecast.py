@@ -52,12 +52,17 @@ class Trend:
 
 
 def _without_bursts(leased: Sequence[int]) -> float:
-    average = _per_hour(leased)
+    """The steady growth, or else the steady decline."""
+    return _growth(leased) or 0.0 - _growth([-count for count in leased])
+
+
+def _growth(leased: Sequence[int]) -> float:
     periods = leased, leased[-SAMPLES_MIN:]
-    if average <= UNEVEN * max(0.0, *map(_slowest_part, periods)):
-        return average
     swing = _swing(leased)
-    return max(_beyond_chance(period, swing) for period in periods)
+    certain = max(_beyond_chance(period, swing) for period in periods)
+    average = _per_hour(leased)
+    has_no_burst = average <= UNEVEN * max(map(_slowest_part, periods))
+    return max(average, certain) if has_no_burst else certain
 
 
 def _swing(leased: Sequence[int]) -> int:

@@ -36,6 +36,14 @@ def test_a_short_burst_never_counts(begin: int, minutes: int) -> None:
     assert set(found) == {None, 0}
 
 
+def test_a_burst_of_releases_never_counts() -> None:
+    assert {f"{rate:+.0f}" for rate in rates(lambda minute: 2_000 * (minute < 5))[9:]} == {"+0"}
+
+
+def test_growth_that_has_just_begun_counts_in_full() -> None:
+    assert set(rates(lambda minute: 5 * max(0, minute - 7))[16:]) == {300}
+
+
 def test_a_long_burst_counts_while_it_lasts_and_three_minutes_more() -> None:
     found = rates(lambda minute: 100 * min(max(0, minute - 60), 15))
 
