@@ -497,7 +497,7 @@ def test_a_killed_daemon_is_one_thing_and_the_first_advice_is_to_start_it(site, 
     third.stop(signal.SIGKILL)
 
     task = page.locator("#tasks [data-key=cut]")
-    expect(task).to_contain_text(re.compile("few addresses of .*far-226.*far-227.*far-228"))
+    expect(task).to_contain_text(re.compile("no addresses of .*far-226.*far-227.*far-228"))
     expect(task.locator("p").first).to_contain_text("Start h3")
     expect(page.locator("#tasks h3")).to_have_count(1)
     expect(page.locator("#spoken")).to_have_text("Is all well? No, 1 thing needs a look. h3 is cut off.")

@@ -64,7 +64,7 @@ function cutTask({ me, down, since, isAlone, names, isSmaller }, warnings, pools
     body.push(command("ringipam status"));
     body.push(paragraph(`Meanwhile ${their} containers keep their addresses, and nobody else gets them.`));
   }
-  if (pools.length) body.push(paragraph(`Only few addresses of ${listed(pools, NAMES_MAX)} can be issued now.`));
+  if (pools.length) body.push(paragraph(`Few or no addresses of ${listed(pools, NAMES_MAX)} can be issued now.`));
   if (isSmaller || down.length > NAMES_MAX) body.push(command("ringipam peers"));
   else if (down.length) {
     body.push(paragraph("Only if a machine is off for good, see what its removal would free:"));
@@ -205,7 +205,8 @@ function poolAnswer(areas) {
   const isRest = isBesidePools(area, areas);
   const name = isRest ? `The rest of ${area.cidr}` : area.pool || area.cidr;
   const counted = `${number(area.leased)} of ${number(sizeOf(area))} ${isRest ? "addresses outside its pools" : "addresses"}`;
-  const figures = `${counted} ${area.leased === 1 ? "is" : "are"} leased, ${number(area.free)} free. `;
+  const resting = area.resting > 0 ? `${number(area.resting)} resting, ` : "";
+  const figures = `${counted} ${area.leased === 1 ? "is" : "are"} leased, ${resting}${number(area.free)} free. `;
   const rest = [figures, old && `${old} `, linkTo(area.cidr, "Show on the map")];
   if (isFull(area)) return ["bad", `${name} is full`, rest];
   const isTight = shareOf(area) >= ALMOST_FULL || isSoonFull(area);

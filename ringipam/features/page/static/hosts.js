@@ -109,7 +109,7 @@ export function hostTable({ host: me, hosts, refresh_s: refreshS, has_ring: hasR
       key("leased", "leased"),
       key("resting", "resting"),
       key("spare", "spare"),
-      key("tint0", "free"),
+      key("tint0", "not in use"),
     ),
   ];
 }

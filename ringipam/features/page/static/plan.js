@@ -25,10 +25,16 @@ export function isBesidePools(area, areas) {
 
 /** Names the hosts whose counts are old, as they have not answered. */
 export function oldCounts(area) {
-  const old = area.hosts.filter((host) => isOld(host.age_s)).map((host) => host.host);
+  const old = [...new Set(area.hosts.filter((host) => isOld(host.age_s)).map((host) => host.host))];
   if (!old.length) return area.age_s === null && "Not all owners are known yet.";
   const how = area.age_s === null ? "missing or of unknown age" : `up to ${duration(area.age_s)} old`;
   return `The counts of ${listed(old)} are ${how}.`;
+}
+
+/** The hosts and the age of all areas together. */
+function asOne(areas) {
+  const ages = areas.map((area) => area.age_s);
+  return { hosts: areas.flatMap((area) => area.hosts), age_s: ages.includes(null) ? null : Math.max(...ages) };
 }
 
 /** Those that will be full first come first, and last those from which nothing is issued. */
@@ -65,14 +71,11 @@ export function poolTable({ answer: { usage: areas }, answeredAt }, plan, networ
         area.state && note(`the range is ${area.state}`),
         !network && pool?.hosts?.length > 0 && note(`only on ${listed(pool.hosts)}`),
       ],
-      [
-        bar([
-          ["leased", area.leased],
-          ["resting", area.resting],
-          ["unheard", sizeOf(area) - area.leased - area.resting],
-        ]),
-        note(oldCounts(area)),
-      ],
+      bar([
+        ["leased", area.leased],
+        ["resting", area.resting],
+        ["unheard", sizeOf(area) - area.leased - area.resting],
+      ]),
       percent(shareOf(area)),
       isIssued(area) ? number(area.free) : soft(area.state ?? "by hand"),
       isFull(area) ? bad("full") : forecast,
@@ -88,6 +91,7 @@ export function poolTable({ answer: { usage: areas }, answeredAt }, plan, networ
   ];
   return [
     head("Pools", `at ${moment(answeredAt)}, in the order in which they will be full`),
+    note(oldCounts(asOne(areas))),
     table("Table of pools", columns, byUrgency(areas).slice(0, ROWS_MAX).map(row)),
     leftOut(areas, "The search finds the others."),
   ];
