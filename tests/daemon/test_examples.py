@@ -128,7 +128,7 @@ def test_the_http_reference_is_made_from_the_document_that_the_daemon_serves(cli
 
     served["paths"] = {path: one for path, one in served["paths"].items() if not re.match("/$|/page/", path)}  # files
     assert http_page.document() == served
-    page = http_page.render(served)
+    page = http_page.render()
     assert page.count("Permission: ") == sum(map(len, served["paths"].values()))
     assert "| `id` | string; in the body" in page.partition("### `POST /v1/leases`")[2].partition("###")[0]
 

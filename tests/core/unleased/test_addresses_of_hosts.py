@@ -108,7 +108,7 @@ def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard
 def test_a_claim_waits_for_the_first_documents_if_the_owner_runs_release_0_6() -> None:
     """That owner grants the address at once, and only lets it rest. In this seed, the grant arrives first."""
     core, address = released(ARCHIVE), ip("10.0.0.9")
-    world = World(5, copies=2, checked=False, released=core, start=False)
+    world = World(1, copies=2, checked=False, released=core, start=False)
     world.hosts["h1"].core = core
     for host in world.hosts.values():
         host.start()
