@@ -24,6 +24,7 @@ from ringipam.errors import NoSpaceError
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import BLOCK
 
+WHOLLY_FREE = "One host must own all of a block, and none of its addresses may be leased or still rest after a release"
 KEPT_MS = 5_000
 """For how long after an attempt other hosts get no part of a block that is being searched for devices."""
 
@@ -112,7 +113,7 @@ class BlockFinder(BaseFinder):
         exactly = claimed_by(verb)
         owners = self.possession.ring.owners(*exactly) if exactly is not None else ()
         step = next(filter(None, (about_absent_owner(self, owner) for owner in owners)), "")
-        raise NoSpaceError(f"{text}. {step}" if step else text)
+        raise NoSpaceError(f"{text}. {step or WHOLLY_FREE}")
 
     def _asks_for_any(self, item: BlockItem, verb: AllocateBlock) -> bool:
         """Ask all owners for any free block. Returns False once they all have refused."""
