@@ -99,7 +99,7 @@ def _existing_link(around: Surroundings[L], leases: Sequence[Lease]) -> L | None
     if len(existing) > 1:
         raise InUseError(f"these leases are on different links, {' and '.join(existing)}: first call disconnect_guest")
     for link in existing.values():
-        if len({*link.leases, *(lease.lease for lease in leases)}) > GUEST_LEASES_MAX:
+        if len({*link.leases, *(lease.number for lease in leases)}) > GUEST_LEASES_MAX:
             raise RequestError(f"an interface has at most {GUEST_LEASES_MAX} leases")
     return next(iter(existing.values()), None)
 
