@@ -12,14 +12,14 @@ from ringipam.model.address import Network
 from ringipam.model.arguments import as_number
 from ringipam.model.names import names_text
 from ringipam_sim.host import Host
+from sim.clients.guests import Guests
+from sim.clients.turns import Turns
 from sim.play.deployment import Event, Kind
-from sim.play.guests import Guests
 from sim.play.operator import Operator
 from sim.play.reading import check_founders, load_plan, parse_delay, parse_loss, read_ranges
 from sim.play.roster import NAMED_MAX, Roster
 from sim.play.site import AGREE_MS_MAX, LOOK_MS, Sides, Site
 from sim.play.times import parse_ms, time_text
-from sim.play.turns import Turns
 
 Hosts = str | Host | Sequence[str | Host]
 Time = str | float | timedelta

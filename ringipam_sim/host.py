@@ -13,10 +13,10 @@ from ringipam.client.blocking import Client, each_event
 from ringipam.client.concurrent import AsyncClient
 from ringipam.client.guests import T
 from ringipam.errors import RequestError
-from sim.play.daemon import SimulatedDaemon, SimulatedEvents, needs_real_host
-from sim.play.guests import Guests
+from sim.clients.daemon import SimulatedDaemon, SimulatedEvents, needs_real_host
+from sim.clients.guests import Guests
+from sim.clients.turns import Turns
 from sim.play.site import Site, answer_of
-from sim.play.turns import Turns
 
 if TYPE_CHECKING:
     from ringipam import results

@@ -9,7 +9,7 @@ from ringipam.core.durable import Change, DropLease
 from ringipam.core.events import Effect, Event
 from ringipam.core.peer import Peer
 from ringipam.model.lease import LASTING, Lease
-from sim.play.links import Links
+from sim.clients.links import Links
 from sim.world.cluster import BareWorld
 from sim.world.host import Host
 from sim.world.requests import Request

@@ -16,8 +16,8 @@ from ringipam.client.daemon import DaemonInterface
 from ringipam.client.events import Events
 from ringipam.errors import DaemonUnreachableError, RequestError
 from ringipam.model.plan import Plan
-from sim.play.guests import Guests
-from sim.play.links import Links
+from sim.clients.guests import Guests
+from sim.clients.links import Links
 from sim.play.site import Site
 from sim.play.times import time_text
 
