@@ -32,7 +32,7 @@ def play(deployment: Deployment, seed: int, progress: Progress = no_progress) ->
 
     Raises RingIpamError if the hosts refuse the address plan, and KeyboardInterrupt while they form the ring.
     """
-    player = _Player(deployment, seed, progress)
+    player = Player(deployment, seed, progress)
     outcome = player.play()
     subnets = player.subnets
     del player
@@ -41,24 +41,21 @@ def play(deployment: Deployment, seed: int, progress: Progress = no_progress) ->
     return outcome
 
 
-def play_once(deployment: Deployment, seed: int) -> Outcome:
-    """As `play`, but without trials and advice."""
-    return _Player(deployment, seed, no_progress).play()
-
-
 def _play_again(seed: int, progress: Progress, deployment: Deployment, title: str) -> Outcome:
     def trying(task: str, done: int, total: int) -> None:
         progress(f"{title}: {task}", done, total)
 
     gc.collect()  # or the last world would still take memory
-    outcome = _Player(deployment, seed, trying).play()
+    outcome = Player(deployment, seed, trying).play()
     if outcome.partial:
         raise KeyboardInterrupt
     return outcome
 
 
-class _Player:
-    def __init__(self, deployment: Deployment, seed: int, progress: Progress) -> None:
+class Player:
+    """Plays a deployment once, without trials. The hosts form their ring when the player is created."""
+
+    def __init__(self, deployment: Deployment, seed: int, progress: Progress = no_progress) -> None:
         self._deployment = deployment
         self._seed = seed
         self._progress = progress

@@ -24,7 +24,7 @@ from sim.play.answer import in_words
 from sim.play.chart import page
 from sim.play.containers import Containers
 from sim.play.outcome import Outcome
-from sim.play.player import play, play_once
+from sim.play.player import Player, play
 from sim.play.reading import load
 from sim.play.site import Site
 from sim.play.times import parse_ms
@@ -52,7 +52,7 @@ def saved(text: str, *events: str) -> str:
 
 
 def played(*events: str, text: str = SMALL) -> Outcome:
-    outcome = play_once(load(Path(saved(text, *events))), 1)
+    outcome = Player(load(Path(saved(text, *events))), 1).play()
     assert outcome.violation is None
     return outcome
 

@@ -16,7 +16,7 @@ from effort import times
 from ringipam.errors import NotReadyError
 from sim.play.answer import advice, in_words
 from sim.play.outcome import Outcome
-from sim.play.player import play, play_once
+from sim.play.player import Player, play
 from sim.play.reading import load
 from sim.play.sizes import Result, is_hopeless, next_size
 
@@ -71,7 +71,7 @@ def follow(outcome: Outcome) -> str:
     assert found, advice(outcome)
     for line in found[1].split("; "):
         write(line.removesuffix(" in the plan"), Path("plan.toml" if line.endswith(" in the plan") else "my.toml"))
-    assert {refusal.code for refusal in play_once(load(Path("my.toml")), 1).refusals} <= {"unreachable"}
+    assert {refusal.code for refusal in Player(load(Path("my.toml")), 1).play().refusals} <= {"unreachable"}
     return said.removeprefix("Advice: set ")
 
 
@@ -87,7 +87,7 @@ def test_the_advice_names_the_smallest_range() -> None:
         ("founders", True),
     ]
     write('iprange = "10.32.0.0/23"', Path("my.toml"))
-    assert play_once(load(Path("my.toml")), 1).refused
+    assert Player(load(Path("my.toml")), 1).play().refused
 
 
 def test_a_range_that_is_too_small_without_a_split_gets_advice() -> None:

@@ -10,7 +10,7 @@ from effort import times
 
 from sim.play.answer import explained
 from sim.play.outcome import Reserve
-from sim.play.player import play_once
+from sim.play.player import Player
 from sim.play.reading import load
 
 SHORT_S, LONG_S = 10, 70
@@ -24,7 +24,7 @@ def sides(folder: Path, load_text: str, events: list[str], split_s: int, hosts: 
     setting = f'iprange = "10.32.0.0/26"\nhosts = {{ a = {hosts}, b = {hosts} }}\nduration = "{duration_s}s"'
     (folder / "plan.toml").write_text(POOLS)
     (folder / "my.toml").write_text(f"{setting}\n{load_text}\nevent = [{listed}]\n")
-    return [reserve for reserve in play_once(load(folder / "my.toml"), 1).reserves if reserve.side == "b"]
+    return [reserve for reserve in Player(load(folder / "my.toml"), 1).play().reserves if reserve.side == "b"]
 
 
 def checked_forecasts(folder: Path, load_text: str, events: list[str], hosts: int = 1) -> list[Reserve]:

@@ -10,7 +10,7 @@ import pytest
 from sim.play.answer import in_words
 from sim.play.chart import page
 from sim.play.outcome import Outcome
-from sim.play.player import play_once
+from sim.play.player import Player
 from sim.play.reading import load
 from sim.play.roster import Roster
 
@@ -30,7 +30,7 @@ def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 def played(text: str) -> Outcome:
     Path("my.toml").write_text(text)
-    outcome = play_once(load(Path("my.toml")), 1)
+    outcome = Player(load(Path("my.toml")), 1).play()
     assert outcome.violation is None
     return outcome
 

@@ -15,7 +15,7 @@ import pytest
 
 from sim.play.answer import in_words
 from sim.play.outcome import Outcome
-from sim.play.player import play, play_once
+from sim.play.player import Player, play
 from sim.play.reading import load
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -25,7 +25,7 @@ BLOCKS = dict(re.findall(r"^```(\w+)\n(.*?)^```", (DOCS / "simulate.md").read_te
 
 @cache
 def played(path: Path) -> Outcome:
-    outcome = play_once(load(path), 1)
+    outcome = Player(load(path), 1).play()
     assert outcome.violation is None
     return outcome
 
