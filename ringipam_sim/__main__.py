@@ -1,20 +1,6 @@
-"""The command `ringipam-sim`. It imports the simulator only when Ctrl-C is taken care of."""
+"""The command `ringipam-sim`."""
 
-
-def main() -> int:
-    try:
-        from sim.process import run_as_process
-
-        return run_as_process(_command)
-    except KeyboardInterrupt:
-        return 130
-
-
-def _command() -> int:
-    from sim.__main__ import main as run_command
-
-    return run_command()
-
+from sim.__main__ import main_of_process as main
 
 if __name__ == "__main__":
     raise SystemExit(main())

@@ -23,7 +23,7 @@ event = [{ at = "1s", split = ["host2"] }]
 """
 PLAY = "play", "my.toml", "--html", "page.html"
 COMMAND = """\
-import os, signal, sys
+import os, runpy, signal, sys
 
 def press(frame, event, _):
     '''As a terminal does: for all processes of the command.'''
@@ -41,16 +41,15 @@ class Finalized:
         for _ in range(presses):
             os.killpg(0, signal.SIGINT)
 
-file, function, calls, presses = sys.argv[1:5]
+package, file, function, calls, presses = sys.argv[1:6]
 calls, presses = int(calls), int(presses)
-del sys.argv[1:5]
+del sys.argv[1:6]
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a job in the background ignores it
 if function != "<module>":
-    import sim.__main__  # it is slow while calls are watched
+    import sim.cli  # it is slow while calls are watched
 if presses:
     sys.setprofile(press)
-from ringipam_sim.__main__ import main
-sys.exit(main())
+runpy.run_module(package, run_name="__main__")
 """
 
 
@@ -61,10 +60,15 @@ def _beside_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def ended(
-    *arguments: str, at: str = ":", call: int = 1, presses: int = 1, out: int = subprocess.PIPE
+    *arguments: str,
+    at: str = ":",
+    call: int = 1,
+    presses: int = 1,
+    out: int = subprocess.PIPE,
+    package: str = "ringipam_sim",
 ) -> tuple[int, str, str]:
     """Press Ctrl-C at a call of `FILE:FUNCTION`. The pipes end only when all workers have ended too."""
-    command = [sys.executable, "-c", COMMAND, *at.split(":"), str(call), str(presses), *arguments]
+    command = [sys.executable, "-c", COMMAND, package, *at.split(":"), str(call), str(presses), *arguments]
     env = os.environ | {"PYTHONPATH": str(ROOT)}
     with subprocess.Popen(command, env=env, stdout=out, stderr=subprocess.PIPE, text=True, process_group=0) as process:
         try:
@@ -83,6 +87,10 @@ def ended(
 def test_ctrl_c_ends_the_command_at_once(at: str, presses: int) -> None:
     assert ended(*PLAY, at=at, presses=presses) == (130, "", "")
     assert not Path("page.html").exists()
+
+
+def test_ctrl_c_ends_the_imports_of_python_m_sim_too() -> None:
+    assert ended(*PLAY, at="ringipam/errors.py:<module>", package="sim") == (130, "", "")
 
 
 @pytest.mark.parametrize(

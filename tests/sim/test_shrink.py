@@ -264,7 +264,7 @@ def test_a_core_that_is_not_deterministic_is_told(
 ) -> None:
     with applied("donor-keeps-what-it-grants"):
         found = shrunk(Plan(0))
-    monkeypatch.setattr("sim.__main__.shrink", lambda *_, **__: found)
+    monkeypatch.setattr("sim.cli.shrink", lambda *_, **__: found)
 
     assert main(["shrink", "--seed", "0", "--out", str(tmp_path / "run")]) == 2
     assert "does not replay: no violation" in capsys.readouterr().err
