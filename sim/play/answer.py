@@ -95,13 +95,21 @@ def _forecast(reserve: Reserve) -> str:
         return f"{left}. Some of its hosts were down or gone by then, so there is no forecast."
     going_on = f"{left}. If the split went on,"
     if reserve.would_last_ms is not None:
-        return f"{going_on} it would run dry {_roughly(reserve.would_last_ms)} after the split began."
-    if not reserve.would_peak_at and reserve.forecast == "never runs dry":
-        return f"{going_on} it would never run dry, as it runs no containers."
-    level = f"its use stays at about {count_text(reserve.would_peak_at or 0, 'container')} or less"
-    if reserve.forecast == "close":
-        return f"{going_on} it might run dry: {level}, but that is about all that it has."
-    return f"{going_on} it would never run dry: {level}."
+        verdict = f"it would run dry {_roughly(reserve.would_last_ms)} after the split began"
+    elif reserve.forecast == "close":
+        verdict = "it might run dry for moments, as starts come unevenly"
+    else:
+        verdict = "it would never run dry"
+    if reserve.would_peak_at is None:
+        return f"{going_on} {verdict}."
+    if not reserve.would_peak_at:
+        return f"{going_on} {verdict}, as it runs no containers."
+    peak = count_text(reserve.would_peak_at, "container")
+    return f"{going_on} {verdict}: its use peaks at about {peak}, and it has {_addresses(reserve.addresses_at_end)}."
+
+
+def _addresses(count: int | None) -> str:
+    return "1 address" if count == 1 else f"{count} addresses"
 
 
 def _roughly(ms: int) -> str:

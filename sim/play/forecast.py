@@ -3,6 +3,9 @@
 For example, 20 containers a minute start, and each runs for 3 minutes. The use rises for 3 minutes, and then stays at
 60. A side that has 100 addresses never runs dry, and a side that has 40 runs dry after 2 minutes.
 
+A start comes at a random moment of its slot: at 20 a minute, a slot is 3 seconds. So a host can be up to one start ahead
+of the line now, and up to one behind a lifetime ago. A side that has less than this `margin` to spare might run dry.
+
 The quarantine of released addresses does not count, as a host that has no others issues them and passes them on.
 """
 
@@ -11,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
-from math import ceil, inf
+from math import inf, sqrt
 from operator import attrgetter
 
 from sim.play.deployment import MINUTE_MS, Deployment, Kind, rates_of
@@ -19,8 +22,10 @@ from sim.play.times import HOUR_MS
 
 FOREVER_MS = 48 * HOUR_MS
 """A load that lasts until then has no end."""
-WAIT_MS = 3_000
-"""About the longest wait of a start whose host gets an address from its own side."""
+WAIT_MS = 1_500
+"""About how long the starts of a dry host pile up, if it asks a host of another side first."""
+SPREAD = 4
+"""Many hosts are seldom all ahead. By Hoeffding's bound, n hosts are 4 * sqrt(n) ahead once in 9 million moments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +46,8 @@ class Use:
     def __init__(
         self, deployment: Deployment, hosts: Sequence[str], pool: str, from_ms: int, ends_ms: Iterable[int | None] = ()
     ) -> None:
-        self.margin = 0
-        """Starts come at random moments, and wait for their address. So the use can differ by this much."""
+        self._uneven = 0
+        self._per_minute = 0.0
         changes = [_Change(from_ms)]
         for end_ms in ends_ms:
             changes.append(_Change(from_ms, containers=1))
@@ -55,10 +60,17 @@ class Use:
             if load.lifetime_ms:
                 changes += [_Change(at.at_ms + load.lifetime_ms, -at.containers, -at.per_minute) for at in starts]
             if fastest := max((change.per_minute for change in starts), default=0):
-                self.margin += ceil(fastest * WAIT_MS / MINUTE_MS) + 1
-            if starts:
-                self.margin += len(load.pools) - 1
+                self._per_minute += fastest
+                self._uneven += 1
+            if starts and len(load.pools) > 1:  # the turns of a host's pools are as uneven as its starts
+                self._uneven += 1
         self._line = list(_summed(changes))
+
+    def margin(self, *, has_peers: bool) -> float:
+        """The real use stays less than this above the line. Only a host with peers on its side waits for addresses."""
+        ahead = min(2 * self._uneven, SPREAD * sqrt(self._uneven))
+        waiting = self._per_minute * WAIT_MS / MINUTE_MS if has_peers else 0
+        return ahead + waiting
 
     def peak(self, until_ms: float = inf) -> float:
         """The most containers at one time. It is infinite if the use grows without end."""
@@ -67,7 +79,7 @@ class Use:
             if point.at_ms <= until_ms:
                 growth = point.per_minute * (min(next_ms, until_ms) - point.at_ms) if point.per_minute > 0 else 0
                 most = max(most, point.containers + growth / MINUTE_MS)
-        return most
+        return round(most, 6)
 
     def exceeds_at_ms(self, addresses: int) -> int | None:
         """When there are more containers than addresses for the first time. None if there never are."""

@@ -93,6 +93,8 @@ class Reserve(Struct):
     """If the split went on, with the same hosts and the load of the file. None if the side ran dry or lost hosts."""
     would_peak_at: int | None = None
     """The most containers that would run from the end of the split on. None without a forecast or such a limit."""
+    addresses_at_end: int | None = None
+    """The free and the used addresses that the forecast counts on. None without a forecast."""
     has_later_host_events: bool = False
     """The file lets hosts join, go down or depart after the split. The forecast leaves that out."""
     lacked: int = 0

@@ -84,6 +84,7 @@ class ReserveWatch:
         hosts = list(filter(self._containers.is_on, self._users))
         stops_ms = self._containers.stops_on(hosts, reserve.pool)
         addresses = len(stops_ms) + reserve.free_at_end
+        reserve.addresses_at_end = addresses
         for host in hosts:
             lifetime_ms = self._deployment.loads[host].lifetime_ms
             stop_ms = reserve.until_ms + lifetime_ms if lifetime_ms else None
@@ -91,14 +92,16 @@ class ReserveWatch:
         use = Use(self._deployment, hosts, reserve.pool, reserve.until_ms, stops_ms)
         peak = use.peak()
         if peak < inf:
-            reserve.would_peak_at = round(peak)
-        if peak + use.margin <= addresses:
-            reserve.forecast = "never runs dry"
-        elif (dry_ms := use.exceeds_at_ms(addresses)) is not None and peak - use.margin > addresses:
+            reserve.would_peak_at = max(1, round(peak)) if peak else 0
+        margin = use.margin(has_peers=len(reserve.hosts) > 1)
+        dry_ms = use.exceeds_at_ms(addresses)
+        if dry_ms is not None and (reserve.would_peak_at or inf) > addresses:
             reserve.forecast = "runs dry"
             reserve.would_last_ms = dry_ms - reserve.from_ms
-        else:
+        elif peak + margin > addresses + 1:  # the use may reach one container too many
             reserve.forecast = "close"
+        else:
+            reserve.forecast = "never runs dry"
 
     def _begin(self) -> None:
         self.has_begun = True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from random import Random
 
@@ -32,6 +33,8 @@ def checked_forecasts(folder: Path, load_text: str, events: list[str], hosts: in
     for short, long in zip(told, sides(folder, load_text, events, LONG_S, hosts), strict=True):
         if short.forecast == "never runs dry":
             assert long.lasted_ms is None
+        elif short.forecast == "close":
+            assert long.lacked <= 1 + hosts
         elif short.would_last_ms is not None:
             # A start more or less on each host makes a difference of some seconds.
             slack_ms = 3_000 + short.would_last_ms // 5
@@ -77,10 +80,21 @@ def test_each_pool_has_a_forecast_for_its_part_of_the_starts(tmp_path: Path) -> 
 
 
 def test_a_use_that_levels_off_at_all_that_a_side_has_gets_no_promise(tmp_path: Path) -> None:
-    [side] = sides(tmp_path, 'starts_per_minute.b = 60\nlifetime = "31s"', [], SHORT_S)
+    [side] = checked_forecasts(tmp_path, 'starts_per_minute.b = 30\nlifetime = "59s"', [])
 
     assert (side.forecast, side.would_last_ms) == ("close", None)
     assert "it might run dry" in explained(side)[-1]
+
+
+@pytest.mark.parametrize(
+    ("lifetime", "verdict"), [("7m", "would run dry about"), ("3m", "would never run dry"), ("1s", "would never")]
+)
+def test_the_forecast_for_a_larger_side_names_its_use_and_its_addresses(
+    tmp_path: Path, lifetime: str, verdict: str
+) -> None:
+    [side] = sides(tmp_path, f'starts_per_minute.b = 1\nlifetime = "{lifetime}"', [], 2, hosts=6)
+
+    assert re.search(f"it {verdict}.*: its use peaks at about [1-9].*, and it has 31 addresses", explained(side)[-1])
 
 
 def test_a_forecast_says_that_it_leaves_out_a_later_reboot(tmp_path: Path) -> None:
@@ -89,6 +103,22 @@ def test_a_forecast_says_that_it_leaves_out_a_later_reboot(tmp_path: Path) -> No
     assert explained(side)[-1] == "That leaves out the hosts that join, go down or depart later."
 
 
+@pytest.mark.effort
+@pytest.mark.parametrize("seed", range(times(1, 30)))
+def test_the_forecast_for_a_drawn_level_near_the_addresses_comes_true(tmp_path: Path, seed: int) -> None:
+    draw = Random(seed)
+    hosts = 1 + seed % 8
+    level = draw.uniform(16, 40)
+    lifetime_s = draw.randint(12, 30)
+    load_text = f'starts_per_minute.b = {60 * level / lifetime_s / hosts:.2f}\nlifetime = "{lifetime_s}s"'
+
+    [side] = checked_forecasts(tmp_path, load_text, [], hosts)
+
+    if side.forecast == "close":
+        assert 31 - 2 * hosts - 6 < level < 32
+
+
+@pytest.mark.effort
 @pytest.mark.parametrize("seed", range(times(1, 40)))
 def test_the_forecast_for_a_drawn_load_comes_true(tmp_path: Path, seed: int) -> None:
     draw = Random(seed)
