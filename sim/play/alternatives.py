@@ -142,7 +142,8 @@ class Search:
         if not pool:
             whole = self._unchanged.subnet("").range
             addresses += sum(subnet.size for subnet in self._subnets.values() if whole.covers(subnet.range))
-        return min(max(1, self._doublings(pool, addresses)), self._unchanged.most_doublings(pool))
+        # At least one doubling is tried, so that the answer says why there is no room.
+        return max(1, min(self._doublings(pool, addresses), self._unchanged.most_doublings(pool)))
 
     def _size_for_equal_parts(self, pool: str) -> int:
         hosts = len(self._deployment.hosts)

@@ -3,8 +3,8 @@
 For example, 20 containers a minute start, and each runs for 3 minutes. The use rises for 3 minutes, and then stays at
 60. A side that has 100 addresses never runs dry, and a side that has 40 runs dry after 2 minutes.
 
-A start comes at a random moment of its slot: at 20 a minute, a slot is 3 seconds. So a host can be up to one start ahead
-of the line now, and up to one behind a lifetime ago. A side that has less than this `margin` to spare might run dry.
+A start comes at a random moment of its slot: at 20 a minute, a slot is 3 seconds. So a host can be up to one start
+ahead now, and up to one behind a lifetime ago. A side that has less than this `margin` to spare might run dry.
 
 The quarantine of released addresses does not count, as a host that has no others issues them and passes them on.
 """

@@ -51,7 +51,7 @@ class Edit(Struct):
     file: Literal["deployment", "plan"]
     key: str
     """As in TOML, such as `pool.web.cidr`."""
-    value: int | str | list[str] | dict[str, int | str]
+    value: int | str | list[str] | dict[str, dict[str, int | str]]
 
 
 class Trial(Struct):
@@ -100,7 +100,7 @@ class Reserve(Struct):
     lacked: int = 0
     """With so many more free addresses at the start, all containers would have got one."""
     alternatives: list[Alternative] = []
-    """Only for a side that ran dry, if starts were refused."""
+    """Only for a side that ran dry, if starts were refused, and only the kinds of change that `trials` has."""
     free: list[int] = []
     """At each sample of the whole run."""
     refused: list[int] = []

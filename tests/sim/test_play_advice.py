@@ -15,6 +15,7 @@ from effort import times
 
 from ringipam.errors import NotReadyError
 from sim.play.answer import advice, in_words
+from sim.play.edits import Editor, edits_text
 from sim.play.outcome import Outcome
 from sim.play.player import Player, play
 from sim.play.reading import load
@@ -107,13 +108,45 @@ def test_a_list_keeps_its_other_ranges() -> None:
     ("setting", "plan", "edited"),
     [
         ("", NETWORK, r'pool.web.cidr = "10.32.0.0/\d+" in the plan; network.web.subnets = '),
-        ("networks.web.size = 26", "", r"networks.web = { size = \d+ }\. Half"),
+        ("networks.web.size = 26", "", r"networks = { web = { size = \d+ } }\. Half"),
     ],
 )
 def test_a_network_grows(setting: str, plan: str, edited: str) -> None:
     save(f'{TWO.replace("/26", "/16")}founders = 1\npool = "web"\n{setting}', 40, plan)
 
     assert re.match(edited, follow(played()))
+
+
+@pytest.mark.feature("networks")
+def test_the_advice_replaces_a_list_of_networks() -> None:
+    save(f'{TWO.replace("/26", "/20")}pool = "web"\nnetworks = ["web", "db"]', 300)
+
+    assert re.search(r"networks = { web = { .* }, db = {} }\.", follow(played()))
+
+
+@pytest.mark.parametrize(
+    ("plan", "advised"),
+    [
+        ("", '"10.32.0.0/15"'),
+        ('pool.web.cidr = "192.168.0.0/24"', '["10.32.0.0/15", "192.168.0.0/16"]'),
+    ],
+)
+def test_a_range_that_cannot_grow_moves_and_leaves_its_pools(plan: str, advised: str) -> None:
+    save(TWO.replace("10.32.0.0/26", "192.168.0.0/16"), 1, plan)
+    deployment = load(Path("my.toml"))
+    editor = Editor(deployment, Player(deployment, 1).subnets)
+
+    editor.enlarge_range(1)
+
+    assert edits_text(editor.edits) == f"iprange = {advised}"
+    assert editor.most_doublings("") > 0
+
+
+def test_the_answer_says_why_the_largest_range_cannot_grow() -> None:
+    events = 'at = "0s", join = { b = 1 } }, { at = "3s", split = ["b"]'
+    save('iprange = "10.0.0.0/8"\nhosts = { a = 1 }', 4_100, event=events)
+
+    assert "A larger range was not tried: no private range has room for a /7." in advice(played())
 
 
 def test_a_pool_moves_with_its_gateway_if_another_pool_is_in_the_way() -> None:
