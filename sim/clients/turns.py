@@ -6,8 +6,9 @@ The call that has waited longest drives all of them, so no task runs in the back
 the other tasks have had `QUIET_TURNS` turns in which no call began or ended. A step sends the new requests, lets time
 pass until a call is over, and resumes that one call.
 
-trio runs the tasks that are ready in a random order. That changes no run, as requests that are sent together are
-sorted, and calls resume one by one. Requests for the same id on the same host keep the order of their calls.
+trio runs the tasks that are ready in a random order. So requests that are sent together are sorted, and calls resume
+one by one. Requests for the same id on the same host go in the order of their calls under asyncio, and in the order in
+which their tasks were started under trio. That order can differ from run to run if several tasks start tasks at once.
 """
 
 from __future__ import annotations
@@ -32,9 +33,16 @@ STEP_MS_MAX = 1_000
 """After this much simulated time, the other tasks run again. They may cancel a call."""
 
 
+def _task_number() -> int:
+    """trio counts its tasks, but only under private names. Without them, as under asyncio, all tasks have 0."""
+    task = getattr(anyio.get_current_task(), "_task", None)
+    return getattr(task, "_counter", 0)
+
+
 @dataclass(eq=False)
 class _Call:
     woken: anyio.Event = field(default_factory=anyio.Event)
+    task_number: int = field(default_factory=_task_number)
     request: Request | None = None
     is_resumed: bool = False
 
@@ -111,13 +119,18 @@ class Turns(Watcher):
                 return
 
     def _send(self) -> None:
-        for call, (host, verb) in sorted(self._unsent.items(), key=lambda unsent: _rank(*unsent[1])):
-            del self._unsent[call]
+        for call in sorted(self._unsent, key=self._rank):
+            host, verb = self._unsent.pop(call)
             call.request = self.world.ask(host, verb)
             if call.request.open:
                 self._open[call.request] = call
             else:
                 self._over.append(call)
+
+    def _rank(self, call: _Call) -> tuple[str, str, int]:
+        host, verb = self._unsent[call]
+        holder_or_network = getattr(verb, "id", None) or getattr(verb, "name", "")
+        return host, str(holder_or_network), call.task_number
 
     def _let_time_pass(self) -> None:
         began_ms = self.world.loop.now
@@ -139,8 +152,3 @@ class Turns(Watcher):
 
     def crashed(self, host: Host) -> None:
         self._end_where(lambda request: request.lost)
-
-
-def _rank(host: str, verb: Verb) -> tuple[str, str]:
-    """The host, and the holder or the network that a request is about."""
-    return host, str(getattr(verb, "id", None) or getattr(verb, "name", ""))

@@ -76,6 +76,25 @@ def test_concurrent_calls_give_one_run_however_the_tasks_are_scheduled() -> None
     assert [anyio.run(start_many_guests, backend="trio") for _ in range(3)] == [expected] * 3
 
 
+def test_equal_requests_go_in_the_order_in_which_their_tasks_were_started(run: Run) -> None:
+    client = Cluster(1)["host1"].async_client
+    answered = []
+
+    async def ask(number: int) -> None:
+        await client.status()
+        answered.append(number)
+
+    async def main() -> None:
+        async with anyio.create_task_group() as tasks:
+            for number in range(4):
+                tasks.start_soon(ask, number)
+
+    for _ in range(10):
+        run(main)
+
+    assert answered == [0, 1, 2, 3] * 10
+
+
 def test_concurrent_calls_wait_side_by_side() -> None:
     cluster = with_a_dry_host()
     client = cluster["host2"].async_client
