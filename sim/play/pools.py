@@ -69,7 +69,10 @@ def pool_names(plan: Plan | None, networks: Sequence[CreateNetwork], ranges: Seq
 
 def is_by_host(value: object) -> bool:
     """Whether the value of `pool` is for named hosts, as `{ rack1 = "web" }` is. `{ web = 3 }` is for all hosts."""
-    return isinstance(value, dict) and not any(isinstance(first, int | float) for first in [*value.values()][:1])
+    if not isinstance(value, dict):
+        return False
+    first = next(iter(value.values()), None)
+    return not isinstance(first, int | float)
 
 
 def parse_pools(known: Collection[str], value: object) -> dict[str, float]:

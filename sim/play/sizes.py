@@ -60,8 +60,10 @@ def next_size(results: Sequence[Result], ample: int, plays_left: int) -> int:
 
 
 def _larger(failures: Sequence[Result], ample: int) -> int:
-    *earlier, last = failures
-    if earlier and (earlier[1:] or last.refused > BETTER * earlier[-1].refused):
+    last = failures[-1]
+    has_guessed_twice = len(failures) > 2
+    has_helped_little = len(failures) == 2 and last.refused > BETTER * failures[0].refused
+    if has_guessed_twice or has_helped_little:
         return ample
     guess = last.guess if last.fullness > 1 else (last.doublings + ample) // 2
     return _between(last.doublings + 1, guess, ample)
