@@ -15,10 +15,12 @@ from ringipam.core.ownership.fairshare import SHARES_PER_MEMBER
 from ringipam.core.ownership.search import SHARE_MIN
 from ringipam.errors import RingIpamError
 from ringipam.model.address import Cidr
+from sim.checkers import Violation
 from sim.play.deployment import Deployment
 from sim.play.edits import Editor, edits_text
 from sim.play.forecast import Use
 from sim.play.outcome import INTERRUPTED, Advice, Alternative, Change, Edit, Outcome, Reserve, Trial
+from sim.play.site import violation_text
 from sim.play.sizes import Result, is_hopeless, next_size
 
 PLAYS_MAX = 5
@@ -26,7 +28,7 @@ NOISE = 8
 """Up to an eighth more addresses can come from other timings alone."""
 
 Play = Callable[[Deployment, str], Outcome]
-"""Gets a deployment and the title of its play. May raise RingIpamError and KeyboardInterrupt."""
+"""Gets a deployment and the title of its play. May raise RingIpamError, Violation and KeyboardInterrupt."""
 Sizes = Mapping[str, int]
 """Pool → how often it is doubled."""
 
@@ -34,12 +36,17 @@ Sizes = Mapping[str, int]
 @dataclass(frozen=True, slots=True)
 class _Played:
     sizes: Sizes
+    added: int
+    """The addresses that these sizes add."""
     edits: list[Edit]
     outcome: Outcome
 
 
 class _ViolationError(Exception):
     """A trial has ended with a violation, which ends the search."""
+
+    def __init__(self, violation: str, edits: list[Edit]) -> None:
+        super().__init__(f"{violation}, in the trial with {edits_text(edits)}")
 
 
 class Search:
@@ -56,27 +63,29 @@ class Search:
 
     def run(self) -> None:
         short = self._outcome.refused_for_lack
-        changes: list[Change] = ["iprange" if "" in short else "pool"]
         has_joiners = self._deployment.founders < len(self._deployment.hosts)
-        if has_joiners:
-            changes.append("founders")
+        shares_a_range = any(self._subnets[pool] not in self._deployment.ranges for pool in short if pool)
+        growing: Change = "iprange" if "" in short else "pool"
+        equalizing: Change = "founders" if has_joiners else growing
+        unfinished = [growing, equalizing]
         try:
-            self._search(changes[0], [_Played({}, [], self._outcome)], None)
-            changes = changes[1:] or changes
-            if self._outcome.advice is None:
-                if has_joiners or any(self._subnets[pool] not in self._deployment.ranges for pool in short if pool):
-                    self._search(changes[0], [], {pool: self._size_for_equal_parts(pool) for pool in short})
+            plays = [_Played({}, 0, [], self._outcome)]
+            self._search(growing, plays, self._next_sizes(plays), has_equal_parts=False)
+            unfinished = [equalizing]
+            if self._outcome.advice is None and (has_joiners or shares_a_range):
+                sizes = {pool: self._size_for_equal_parts(pool) for pool in short}
+                self._search(equalizing, [], sizes, has_equal_parts=True)
             elif has_joiners and self._plays_left:
                 self._try("founders", [], {}, has_equal_parts=True)
         except KeyboardInterrupt:
-            self._outcome.untried |= dict.fromkeys(changes, INTERRUPTED)
+            self._outcome.untried |= dict.fromkeys(unfinished, INTERRUPTED)
         except _ViolationError as error:
             self._outcome.violation = str(error)
 
-    def _search(self, change: Change, plays: list[_Played], first_with_equal_parts: Sizes | None) -> None:
-        sizes = first_with_equal_parts or self._next_sizes(plays)
+    def _search(self, change: Change, plays: list[_Played], sizes: Sizes | None, *, has_equal_parts: bool) -> None:
+        """Play `sizes`, and then the sizes that the plays suggest."""
         while self._plays_left and sizes is not None:
-            if not self._try(change, plays, sizes, has_equal_parts=first_with_equal_parts is not None):
+            if not self._try(change, plays, sizes, has_equal_parts=has_equal_parts):
                 return
             self._outcome.advice = _advice(plays)
             sizes = self._next_sizes(plays)
@@ -98,10 +107,13 @@ class Search:
         except RingIpamError as error:
             self._outcome.untried[change] = error.message
             return False
+        except Violation as error:
+            raise _ViolationError(violation_text(error), editor.edits) from None
         if outcome.violation:
-            raise _ViolationError(f"{outcome.violation}, in the trial with {edits_text(editor.edits)}")
+            raise _ViolationError(outcome.violation, editor.edits)
         self._outcome.trials.append(Trial(editor.edits, sum(outcome.refused_for_lack.values())))
-        plays.append(_Played(sizes, editor.edits, outcome))
+        added = sum(self._unchanged.subnet(pool).size * (2**doublings - 1) for pool, doublings in sizes.items())
+        plays.append(_Played(sizes, added, editor.edits, outcome))
         self._compare_sides(change, (_best(plays) or plays[-1]).outcome)
         return True
 
@@ -170,7 +182,7 @@ def _needed(reserve: Reserve) -> int:
 
 def _best(plays: list[_Played]) -> _Played | None:
     enough = (played for played in plays if not played.outcome.refused_for_lack)
-    return min(enough, key=lambda played: sum(played.sizes.values()), default=None)
+    return min(enough, key=lambda played: played.added, default=None)
 
 
 def _advice(plays: list[_Played]) -> Advice | None:

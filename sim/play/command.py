@@ -15,10 +15,12 @@ from msgspec import json
 from tqdm import tqdm
 
 from ringipam.errors import RequestError, RingIpamError
+from sim.checkers import Violation
 from sim.play.answer import in_words
 from sim.play.chart import page
 from sim.play.player import play
 from sim.play.reading import load
+from sim.play.site import violation_text
 from sim.process import EXIT_INTERRUPTED
 
 BAR = "{desc} {percentage:3.0f}% |{bar}| {remaining} left"
@@ -48,6 +50,10 @@ def _play(options: argparse.Namespace) -> int:
             outcome = play(deployment, options.seed, progress.show)
         except RingIpamError as error:
             raise RequestError(f"{options.file}: {error.message}") from None
+        except Violation as error:
+            progress.close()
+            print(f"VIOLATION while the hosts formed the ring: {violation_text(error)}.", file=sys.stderr)
+            return 1
         except KeyboardInterrupt:
             progress.close()
             print("Interrupted while the hosts formed the ring, so there is no answer yet.", file=sys.stderr)

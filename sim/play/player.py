@@ -14,7 +14,7 @@ from sim.play.deployment import Deployment
 from sim.play.operator import Operator
 from sim.play.outcome import Outcome, Phase, Sample, Side
 from sim.play.reserves import watch_sides
-from sim.play.site import AGREE_MS_MAX, LOOK_MS, Site
+from sim.play.site import AGREE_MS_MAX, LOOK_MS, Site, violation_text
 
 SAMPLES = 240
 STEP_MS = 1_000
@@ -30,7 +30,8 @@ def no_progress(task: str, done: int, total: int) -> None:
 def play(deployment: Deployment, seed: int, progress: Progress = no_progress) -> Outcome:
     """Equal arguments give equal outcomes. After a KeyboardInterrupt during the run, the outcome is partial.
 
-    Raises RingIpamError if the hosts refuse the address plan, and KeyboardInterrupt while they form the ring.
+    Raises RingIpamError if the hosts refuse the address plan. While they form the ring, it can also raise Violation
+    and KeyboardInterrupt.
     """
     player = Player(deployment, seed, progress)
     outcome = player.play()
@@ -82,7 +83,7 @@ class Player:
         try:
             self._run()
         except Violation as error:
-            return self._outcome(_what(error), is_partial=False)
+            return self._outcome(violation_text(error), is_partial=False)
         except KeyboardInterrupt:
             return self._outcome(None, is_partial=True)
         return self._outcome(None, is_partial=False)
@@ -169,10 +170,6 @@ class Player:
             samples=self._samples,
             refused_for_lack=dict(containers.refused_for_lack),
         )
-
-
-def _what(violation: Violation) -> str:
-    return violation.text.partition(" ms: ")[2]
 
 
 def _phases(deployment: Deployment) -> list[Phase]:

@@ -17,6 +17,7 @@ from ringipam.model.address import Cidr, Range
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, Init, Mode
 from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan
+from sim.checkers import Violation
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.ownership.possession import NoAddressPossessedTwice
 from sim.play.logs import Logs
@@ -234,6 +235,11 @@ def answer_of(request: Request) -> Any:
     if isinstance(request.answer, RingIpamError):
         raise request.answer
     return request.typed_answer
+
+
+def violation_text(violation: Violation) -> str:
+    """What has happened, without the checker and the time of the world."""
+    return violation.text.partition(" ms: ")[2]
 
 
 def sides_of(hosts: Sequence[str], splits: Sequence[Sides]) -> list[list[str]]:

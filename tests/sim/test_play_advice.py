@@ -9,11 +9,14 @@ from itertools import product
 from pathlib import Path
 from random import Random
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from effort import times
 
 from ringipam.errors import NotReadyError
+from sim.__main__ import main
+from sim.checkers import Violation
 from sim.play.answer import advice, in_words
 from sim.play.edits import Editor, edits_text
 from sim.play.outcome import Outcome
@@ -165,6 +168,19 @@ def test_a_pool_of_which_a_side_owns_too_little_at_any_size_gets_equal_parts() -
     assert said.startswith('iprange = ["10.32.0.0/16", "10.33.0.0/25"]; founders = 2; pool.web.cidr = "10.33.0.0/25"')
 
 
+def test_of_two_plays_with_as_many_doublings_the_advice_has_fewer_addresses() -> None:
+    setting = f'{TWO.replace("/26", "/24")}founders = 1\nstarts_per_minute = 120\npool = {{ "" = 1, web = 1 }}'
+    plan = 'pool.web.cidr = "10.32.0.16/28"\npool.db.cidr = "10.32.0.32/28"'
+    save(f'{setting}\ntimeout = "4s"', 200, plan, 'at = "3s", crash = "a"')
+
+    outcome = played()
+
+    enough = [trial.edits[0].value for trial in outcome.trials if not trial.refused_for_lack]
+    assert enough == [["10.32.0.0/23", "10.32.8.0/21"], ["10.32.0.0/22", "10.32.4.0/22"]]
+    assert outcome.advice is not None
+    assert outcome.advice.edits[0].value == enough[1]
+
+
 def test_the_answer_says_if_nothing_is_enough() -> None:
     """A host that joins gets no share of a pool."""
     events = 'at = "0s", join = { b = 1 } }, { at = "3s", split = ["b"]'
@@ -211,6 +227,29 @@ def test_a_trial_that_does_not_end_gives_no_advice_and_keeps_the_answer(error: B
     assert not re.search("PARTIAL|Advice|enough", said)
 
 
+def test_a_violation_while_a_trial_forms_its_ring_keeps_the_answer() -> None:
+    def break_the_trials(task: str, done: int, total: int) -> None:
+        if task.startswith("trying"):
+            raise Violation("Checker", "at 1 ms: both possess")
+
+    save(TWO, 40)
+
+    outcome = play(load(Path("my.toml")), 1, break_the_trials)
+
+    assert outcome.violation == 'both possess, in the trial with iprange = "10.32.0.0/25"'
+    assert outcome.refused
+
+
+def test_a_violation_while_the_first_ring_forms_ends_the_command(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("sim.play.site.Site.settle", Mock(side_effect=Violation("Checker", "at 1 ms: both possess")))
+    save(TWO, 1)
+
+    assert main(["play", "my.toml"]) == 1
+    assert capsys.readouterr().err == "VIOLATION while the hosts formed the ring: both possess.\n"
+
+
 def test_ctrl_c_keeps_the_advice_so_far_and_does_not_call_it_the_smallest() -> None:
     def end_the_second_trial(task: str, done: int, total: int) -> None:
         if task.startswith("trying change 2"):
@@ -246,6 +285,7 @@ def draw_files(draw: Random) -> None:
         f"founders = {draw.choice([1, sum(hosts.values())])}",
         f"starts_per_minute = {draw.choice([0, 30, 120])}",
         f'lifetime = "{draw.choice([5, 60])}s"',
+        'timeout = "4s"',  # shorter than any split, which would otherwise only delay the starts
     ]
     prefix = ranges[0].rpartition(".")[0]
     plan = f'pool.web = {{ cidr = "{prefix}.16/28", gateway = "{prefix}.17" }}\npool.db.cidr = "{prefix}.32/28"'
@@ -259,6 +299,7 @@ def draw_files(draw: Random) -> None:
 
 
 @pytest.mark.feature("networks")
+@pytest.mark.effort
 @pytest.mark.parametrize("seed", range(times(2, 60)))
 def test_no_start_lacks_an_address_when_the_advice_is_followed(seed: int) -> None:
     draw_files(Random(seed))
