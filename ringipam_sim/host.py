@@ -27,7 +27,8 @@ class Host(Client):
 
     A request lets simulated time pass until it is answered. `connect_guest` and `disconnect_guest` decide as on a real
     host, but keep the links in memory, and write no `resolv_conf`. A method that needs the kernel, the files or the
-    HTTP server of a real host raises RequestError: `routes`, `tunnels`, `metrics`, `history`, `audit` and `add_token`.
+    HTTP server of a real host raises RequestError: `routes`, `tunnels`, `metrics`, `history`, `audit`, `add_token`
+    and `dns_names`.
     """
 
     _daemon: SimulatedDaemon
@@ -83,7 +84,7 @@ class _AsyncHost(SimulatedDaemon, AsyncClient):
         await self._turns.sleep(ms)
 
     def _slept_ms(self) -> int:
-        return self._turns.slept_ms
+        return 0  # its sleeps let no time pass
 
     async def _blocking(self, function: Callable[[], T]) -> T:
         await checkpoint()

@@ -11,7 +11,6 @@ from ringipam.api.events import ShowEvents
 from ringipam.api.guest import AdmitGuest, AdmittedReport, DescribeGuest
 from ringipam.api.host import SpecialPlan
 from ringipam.api.request import Verb
-from ringipam.api.views import History
 from ringipam.client.daemon import DaemonInterface
 from ringipam.client.events import Events
 from ringipam.errors import DaemonUnreachableError, RequestError
@@ -26,6 +25,8 @@ if TYPE_CHECKING:
 
 SILENT_MS_MAX = 600_000
 """How long `events` waits for the next event while nothing else goes on. The test would hang."""
+NOT_SIMULATED = ("history", "dns_names")
+"""The core takes these requests, but has nothing to show without the database or the DNS server of a daemon."""
 
 
 def needs_real_host(method: str) -> RequestError:
@@ -53,7 +54,7 @@ class SimulatedDaemon(DaemonInterface):
         self._site.world.run_for(ms)
 
     def _slept_ms(self) -> int:
-        """A clock that counts the time of `_sleep`, unless other calls have let that time pass."""
+        """A clock that counts the time that `_sleep` lets pass."""
         return self._site.now_ms
 
     # ── requests ─────────────────────────────────────────────────────────────────────────────────
@@ -65,7 +66,8 @@ class SimulatedDaemon(DaemonInterface):
         return self._guests.on(self._name)
 
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
-        if kind is History or (kind.operation.daemon and kind not in (ShowEvents, AdmitGuest)):
+        needs_daemon = kind.operation.daemon and kind not in (ShowEvents, AdmitGuest)
+        if needs_daemon or kind.operation.name in NOT_SIMULATED:
             raise needs_real_host(kind.operation.name)
         return kind.result(await kind.operation.parse(arguments).send(self._ask))
 

@@ -6,6 +6,9 @@ The call that has waited longest drives all of them, so no task runs in the back
 the other tasks have had `QUIET_TURNS` turns in which no call began or ended. A step sends the new requests, lets time
 pass until a call is over, and resumes that one call.
 
+Only requests let time pass. A `sleep` waits until they or `advance` have done so. Otherwise a task that follows events
+would run the clock for as long as the program waits for something real.
+
 trio runs the tasks that are ready in a random order. So requests that are sent together are sorted, and calls resume
 one by one. Requests for the same id on the same host go in the order of their calls under asyncio, and in the order in
 which their tasks were started under trio. That order can differ from run to run if several tasks start tasks at once.
@@ -21,6 +24,7 @@ import anyio
 from anyio.lowlevel import checkpoint
 
 from ringipam.api.request import Verb
+from ringipam.errors import RequestError
 from sim.play.site import ANSWER_MS_MAX
 from sim.world.cluster import BareWorld
 from sim.world.host import Host
@@ -31,6 +35,8 @@ QUIET_TURNS = 10
 """Neither asyncio nor trio says when all tasks are blocked. A task needs a turn or two for each lock or nursery."""
 STEP_MS_MAX = 1_000
 """After this much simulated time, the other tasks run again. They may cancel a call."""
+IDLE_S_MAX = 30
+"""How many real seconds a `sleep` waits while nothing lets time pass. The test would hang."""
 
 
 def _task_number() -> int:
@@ -59,8 +65,6 @@ class Turns(Watcher):
         self._over: deque[_Call] = deque()
         self._changes = 0
         """Rises whenever a call begins or ends."""
-        self.slept_ms = 0
-        """The time that has passed only for calls of `sleep`."""
         world.watch(self)
 
     async def ask(self, host: str, verb: Verb) -> Request:
@@ -69,6 +73,7 @@ class Turns(Watcher):
         if not self._unsent:  # a blocking call, such as `advance`, may let time pass before the next step
             self.world.loop.after(0, self._send)
         self._unsent[call] = host, verb
+        self._wake_driver()
         try:
             await self._wait(call)
         finally:
@@ -81,24 +86,43 @@ class Turns(Watcher):
 
     async def sleep(self, ms: int) -> None:
         call = _Call()
-        self.world.loop.after(ms, self._over.append, call)
+        if ms:
+            self.world.loop.after(ms, self._end_sleep, call)
+        else:
+            self._end_sleep(call)
         await self._wait(call)
+
+    def _end_sleep(self, call: _Call) -> None:
+        self._over.append(call)
+        self._wake_driver()
+
+    def _wake_driver(self) -> None:
+        if self._calls:
+            next(iter(self._calls)).woken.set()
 
     async def _wait(self, call: _Call) -> None:
         self._calls[call] = None
         self._changes += 1
         try:
             while not call.is_resumed:
-                if call is next(iter(self._calls)):
+                if call is not next(iter(self._calls)):
+                    await call.woken.wait()
+                elif self._unsent or self._open or self._over:
                     await self._let_others_run()
                     self._step()
                 else:
-                    await call.woken.wait()
+                    await self._idle(call)
         finally:
             del self._calls[call]
             self._changes += 1
-            if self._calls:
-                next(iter(self._calls)).woken.set()  # it is the one that drives
+            self._wake_driver()
+
+    async def _idle(self, driver: _Call) -> None:
+        driver.woken = anyio.Event()
+        with anyio.move_on_after(IDLE_S_MAX):
+            await driver.woken.wait()
+        if not driver.woken.is_set():
+            raise RequestError(f"`events` has waited {IDLE_S_MAX} s for simulated time to pass: call `cluster.advance`")
 
     async def _let_others_run(self) -> None:
         quiet_turns = 0
@@ -109,7 +133,7 @@ class Turns(Watcher):
 
     def _step(self) -> None:
         self._send()
-        if not self._over:
+        if self._open and not self._over:
             self._let_time_pass()
         while self._over:
             call = self._over.popleft()
@@ -133,12 +157,8 @@ class Turns(Watcher):
         return host, str(holder_or_network), call.task_number
 
     def _let_time_pass(self) -> None:
-        began_ms = self.world.loop.now
-        is_only_sleep = not self._open
         has_ended_one = self.world.run_until(lambda: bool(self._over), STEP_MS_MAX)
         now_ms = self.world.loop.now
-        if is_only_sleep:
-            self.slept_ms += now_ms - began_ms
         if not has_ended_one:
             self._end_where(lambda request: now_ms - request.asked_ms >= ANSWER_MS_MAX)
 

@@ -204,17 +204,41 @@ def test_a_task_follows_the_events_while_the_test_goes_on(run: Run) -> None:
             await client.allocate("web")
             cluster.advance("11m")
             cluster["host2"].crash()
+            cluster.advance("1m")
 
     run(main)
 
     assert cluster["host1"].status()["peers"]["alive"] == 0
 
 
-def test_waiting_for_an_event_that_never_comes_ends_with_an_error() -> None:
+def test_a_task_that_follows_the_events_lets_no_time_pass(run: Run) -> None:
+    cluster = Cluster(1)
+    client = cluster["host1"].async_client
+
+    async def follow() -> None:
+        async for _ in client.events():
+            pass
+
+    async def main() -> None:
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(follow)
+            await client.allocate("first")
+            before = cluster.now
+            await some_turns(200)
+            assert cluster.now == before
+            await client.allocate("second")
+            tasks.cancel_scope.cancel()
+
+    run(main)
+
+
+def test_waiting_for_an_event_that_never_comes_ends_with_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sim.clients.turns.IDLE_S_MAX", 0.01)
+
     async def main() -> object:
         return [event async for event in Cluster(1)["host1"].async_client.events(interval=60)]
 
-    with pytest.raises(RequestError, match="host1 had no event for 10m"):
+    with pytest.raises(RequestError, match="call `cluster.advance`"):
         asyncio.run(main())
 
 

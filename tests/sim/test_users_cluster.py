@@ -302,12 +302,13 @@ NEED_A_REAL_HOST = {
     "routes": lambda host, lease: host.routes(),
     "tunnels": lambda host, lease: host.tunnels(),
     "history": lambda host, lease: host.history(lease.address),
+    "dns_names": lambda host, lease: host.dns_names(),
     "audit": lambda host, lease: host.audit(),
     "add_token": lambda host, lease: host.add_token("ci", "read"),
 }
 
 
-@pytest.mark.feature("routes", "tenants")
+@pytest.mark.feature("routes", "tenants", "dns")
 @pytest.mark.parametrize("method", NEED_A_REAL_HOST)
 def test_what_needs_a_real_host_raises_one_clear_error(method: str) -> None:
     host = Cluster(1)["host1"]
