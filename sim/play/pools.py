@@ -75,6 +75,18 @@ def is_by_host(value: object) -> bool:
     return not isinstance(first, int | float)
 
 
+def check_quotes(known: Collection[str], value: object) -> None:
+    """TOML reads `{ web.v6 = 1 }` as a table in a table. Raises RequestError."""
+    if not isinstance(value, dict):
+        return
+    for key, inner in value.items():
+        if isinstance(inner, dict):
+            for suffix in inner:
+                if suffix not in known and f"{key}.{suffix}" in known:
+                    raise RequestError(f'write a name that has a dot in quotes: "{key}.{suffix}"')
+            check_quotes(known, inner)
+
+
 def parse_pools(known: Collection[str], value: object) -> dict[str, float]:
     """Return each pool's part of the starts, from the name of one pool or from weights. Raises RequestError."""
     weights = {value: 1} if isinstance(value, str) else value

@@ -16,7 +16,7 @@ from ringipam.model.config import check_ranges, check_timeout, parse_ranges
 from ringipam.model.plan import Plan, read_plan
 from ringipam.model.text import typed
 from sim.play.deployment import Deployment, Event, Kind, Load, rates_of
-from sim.play.pools import NO_POOL, is_by_host, parse_pools, pool_names, read_networks
+from sim.play.pools import NO_POOL, check_quotes, is_by_host, parse_pools, pool_names, read_networks
 from sim.play.roster import HOSTS_MAX, TOO_MANY, Roster
 from sim.play.site import TIMEOUT_MS
 from sim.play.tables import Table, parse_count, parse_text
@@ -135,6 +135,7 @@ def _by_host(top: Table, key: str, roster: Roster, parse: Callable[[object], T],
 
 
 def _pools(top: Table, roster: Roster, known: Collection[str]) -> dict[str, dict[str, float]]:
+    top.get("pool", partial(check_quotes, known), None)
     parse = partial(parse_pools, known)
     if is_by_host(top.values.get("pool")):
         return _by_host(top, "pool", roster, parse, {NO_POOL: 1.0})

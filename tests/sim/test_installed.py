@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import runpy
 import subprocess
 import sys
 import sysconfig
@@ -10,6 +11,8 @@ import zipfile
 from pathlib import Path
 
 import pytest
+
+from sim import checkout
 
 ROOT = Path(__file__).parents[2]
 EVERY_MODULE = """
@@ -73,3 +76,9 @@ def test_what_needs_a_checkout_says_so(site: Path, command: str) -> None:
     assert done.returncode == 2
     assert done.stderr.startswith("ringipam-sim: ")
     assert "needs a checkout" in done.stderr
+
+
+def test_the_command_of_a_checkout_has_the_name_by_which_it_was_called(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.argv", [".venv/bin/ringipam-sim"])
+
+    assert runpy.run_path(checkout.__file__, run_name="sim.checkout")["COMMAND"] == "ringipam-sim"

@@ -129,3 +129,14 @@ def test_a_network_that_the_hosts_refuse_gets_one_line(
     [line] = capsys.readouterr().err.splitlines()
     assert "my.toml: the hosts refuse the network db: " in line
     assert said in line
+
+
+@pytest.mark.feature("networks")
+@pytest.mark.parametrize("pool", ["{ web.v6 = 1 }", "{ web = 1, db.v6 = 1 }", "{ host1 = { web.v6 = 1 } }"])
+def test_a_name_with_a_dot_needs_quotes(tmp_path: Path, pool: str) -> None:
+    setting = 'iprange = ["10.32.0.0/16", "fd00:32::/48"]\nhosts = 1\nduration = "1s"'
+    networks = "networks = { web = { ipv6 = true }, db = { ipv6 = true } }"
+    (tmp_path / "my.toml").write_text(f"{setting}\n{networks}\npool = {pool}\n")
+
+    with pytest.raises(RequestError, match=r'in quotes: "\w+\.v6"'):
+        load(tmp_path / "my.toml")

@@ -238,7 +238,7 @@ def test_waiting_for_an_event_that_never_comes_ends_with_an_error(monkeypatch: p
     async def main() -> object:
         return [event async for event in Cluster(1)["host1"].async_client.events(interval=60)]
 
-    with pytest.raises(RequestError, match="call `cluster.advance`"):
+    with pytest.raises(RequestError, match="for simulated time to pass"):
         asyncio.run(main())
 
 
