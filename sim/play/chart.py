@@ -5,6 +5,7 @@ A chart is as wide as the screen. Its labels are placed by percent and keep thei
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from html import escape
 from itertools import accumulate
@@ -26,11 +27,14 @@ TICKS_MS = tuple(
 TICK_WIDTH = 60
 LETTER_WIDTH = 8
 ALARMS = ("NOT MET", "VIOLATION", "PARTIAL")
+VALUE = re.compile(r"`?((?:[\w.]+ = )?&quot;.*?&quot;|[\w.]+ = \d+)`?")
+"""Such as `founders = 1`, or a text in quotes."""
 
 STYLE = """
 body { font: 16px/1.5 system-ui, sans-serif; color: #1a1a1a; background: #fff; max-width: 900px; margin: 2em auto;
   padding: 0 1em; overflow-wrap: anywhere }
 p { margin: .4em 0 }
+code { display: inline-block; font-size: .9em }
 figure { margin: 2em 1em 2em 4em }
 figure svg { display: block; overflow: visible }
 svg text { font-size: 13px; fill: #444 }
@@ -53,17 +57,16 @@ tr > :nth-child(n+2) { text-align: right; font-variant-numeric: tabular-nums; ov
 
 
 def page(outcome: Outcome, title: str) -> str:
-    events = [f"{time_text(phase.from_ms)}: {phase.what}" for phase in _eventful(outcome)]
     charts = _by_side(outcome) if outcome.reserves else _by_group(outcome)
     parts = [
         '<!doctype html><html lang="en"><meta charset="utf-8">',
         '<meta name="viewport" content="width=device-width, initial-scale=1">',
         f"<title>{escape(title)}</title><style>{STYLE}</style><main><h1>{escape(title)}</h1>",
-        _tags("p", answer.setting(outcome)),
+        _with_code(answer.setting(outcome)),
         *(_tags("h2" if any(word in line for word in ALARMS) else "p", [line]) for line in answer.summary(outcome)),
-        f"<ol>{_tags('li', events)}</ol>",
-        *charts,
         *_advice(outcome),
+        *_events(outcome),
+        *charts,
         *_starts(outcome),
         *(_tags("p", lines) for lines in answer.details(outcome)),
         "</main></html>\n",
@@ -74,7 +77,18 @@ def page(outcome: Outcome, title: str) -> str:
 def _advice(outcome: Outcome) -> Iterator[str]:
     if lines := answer.advice(outcome):
         yield "<h2>What is enough</h2>"
-        yield _tags("p", lines)
+        yield _with_code(lines)
+
+
+def _events(outcome: Outcome) -> Iterator[str]:
+    if events := [f"{time_text(phase.from_ms)}: {phase.what}" for phase in _eventful(outcome)]:
+        yield "<h2>The numbers above the charts</h2>"
+        yield f"<ol>{_tags('li', events)}</ol>"
+
+
+def _with_code(lines: Iterable[str]) -> str:
+    """Paragraphs in which no line ends within a value."""
+    return VALUE.sub(r"<code>\1</code>", _tags("p", lines))
 
 
 def _starts(outcome: Outcome) -> Iterator[str]:

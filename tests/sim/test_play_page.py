@@ -58,6 +58,13 @@ def overlap(first: dict[str, Any], second: dict[str, Any]) -> bool:
     return not is_beside and first["top"] < second["bottom"] and second["top"] < first["bottom"]
 
 
+def test_the_advice_comes_first_and_keeps_its_values_whole(shown: Page) -> None:
+    shown.set_viewport_size({"width": 360, "height": 740})
+
+    assert shown.locator("h2").all_inner_texts()[:2] == ["What is enough", "The numbers above the charts"]
+    assert set(shown.locator("code").evaluate_all("all => all.map(code => code.getClientRects().length)")) == {1}
+
+
 @pytest.mark.parametrize("width", [360, 771, 1440])
 def test_the_page_fits_the_screen_and_its_labels_can_be_read(shown: Page, width: int) -> None:
     shown.set_viewport_size({"width": width, "height": 740})
