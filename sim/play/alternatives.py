@@ -7,6 +7,7 @@ sizes are searched again. The advice is always a deployment that was played to i
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from math import ceil, inf, log2
@@ -59,6 +60,8 @@ class Search:
         self._play = play
         self._unchanged = Editor(deployment, subnets)
         self._plays_left = PLAYS_MAX
+        self._outcomes = {edits_text([]): outcome}
+        """By the text of the edits. Different sizes and changes can come to the same file."""
         self._peaks: dict[str, float] = {}
 
     def run(self) -> None:
@@ -101,21 +104,27 @@ class Search:
                     editor.enlarge_pool(pool, doublings, in_own_range=has_equal_parts)
                 else:
                     editor.enlarge_range(doublings)
-            self._plays_left -= 1
-            title = f"trying change {PLAYS_MAX - self._plays_left} of at most {PLAYS_MAX}"
-            outcome = self._play(editor.deployment, title)
+            outcome = self._outcomes.get(edits_text(editor.edits)) or self._play_trial(editor)
         except RingIpamError as error:
             self._outcome.untried[change] = error.message
             return False
-        except Violation as error:
-            raise _ViolationError(violation_text(error), editor.edits) from None
-        if outcome.violation:
-            raise _ViolationError(outcome.violation, editor.edits)
-        self._outcome.trials.append(Trial(editor.edits, sum(outcome.refused_for_lack.values())))
         added = sum(self._unchanged.subnet(pool).size * (2**doublings - 1) for pool, doublings in sizes.items())
         plays.append(_Played(sizes, added, editor.edits, outcome))
         self._compare_sides(change, (_best(plays) or plays[-1]).outcome)
         return True
+
+    def _play_trial(self, editor: Editor) -> Outcome:
+        self._plays_left -= 1
+        title = f"trying change {PLAYS_MAX - self._plays_left} of at most {PLAYS_MAX}"
+        try:
+            outcome = self._play(editor.deployment, title)
+        except Violation as error:
+            raise _ViolationError(violation_text(error), editor.edits) from None
+        if outcome.violation:
+            raise _ViolationError(outcome.violation, editor.edits)
+        self._outcomes[edits_text(editor.edits)] = outcome
+        self._outcome.trials.append(Trial(editor.edits, sum(outcome.refused_for_lack.values())))
+        return outcome
 
     def _compare_sides(self, change: Change, changed: Outcome) -> None:
         for reserve, other in zip(self._outcome.reserves, changed.reserves, strict=True):
@@ -136,7 +145,10 @@ class Search:
             if is_hopeless(results, self._ample(pool)):
                 return None
             sizes[pool] = next_size(results, self._ample(pool), plays_left)
-        return None if any(played.sizes == sizes for played in plays) else sizes
+        candidates: list[Sizes] = [sizes]
+        if best := _best(plays):  # a pool may have been short only while another pool was
+            candidates += _halves(best.sizes).values()
+        return next((candidate for candidate in candidates if not _was_played(candidate, plays)), None)
 
     def _result(self, played: _Played, pool: str) -> Result:
         doublings = played.sizes.get(pool, 0)
@@ -185,12 +197,21 @@ def _best(plays: list[_Played]) -> _Played | None:
     return min(enough, key=lambda played: played.added, default=None)
 
 
+def _was_played(sizes: Sizes, plays: list[_Played]) -> bool:
+    return any(Counter(played.sizes) == Counter(sizes) for played in plays)  # a pool that is missing counts as 0
+
+
+def _halves(sizes: Sizes) -> dict[str, Sizes]:
+    """For each pool that has grown: the same sizes, with only that pool halved."""
+    return {pool: {**sizes, pool: doublings - 1} for pool, doublings in sorted(sizes.items()) if doublings}
+
+
 def _advice(plays: list[_Played]) -> Advice | None:
     best = _best(plays)
     if best is None:
         return None
-    halves = {(pool, doublings - 1) for pool, doublings in best.sizes.items() if doublings}
+    halves = _halves(best.sizes)
     if not halves:
         return Advice(best.edits, None)
-    too_small = {(pool, played.sizes.get(pool, 0)) for played in plays for pool in played.outcome.refused_for_lack}
-    return Advice(best.edits, "too small" if halves <= too_small else "unknown")
+    smallest = [pool for pool, sizes in halves.items() if _was_played(sizes, plays)]
+    return Advice(best.edits, "too small" if len(smallest) == len(halves) else "unknown", smallest)

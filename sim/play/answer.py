@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from ringipam.core.ownership.fairshare import SHARE_MAX
 from ringipam.model.counts import count_text
 from sim.play.edits import edits_text
-from sim.play.outcome import DELAYED_MS, INTERRUPTED, Healing, Outcome, Refusal, Reserve, Trial
+from sim.play.outcome import DELAYED_MS, INTERRUPTED, Advice, Healing, Outcome, Refusal, Reserve, Trial
 from sim.play.roster import NAMED_MAX
 from sim.play.site import AGREE_MS_MAX
 from sim.play.times import HOUR_MS, time_text
@@ -80,11 +80,20 @@ def explained(reserve: Reserve) -> list[str]:
     when = f"from {time_text(reserve.from_ms)} to {time_text(reserve.until_ms)}"
     lines = [f"The side {reserve.side} was cut off {when}, and began with {free}{where}."]
     if reserve.lasted_ms is not None:
-        return [*lines, f"It ran dry after {time_text(reserve.lasted_ms)}, and lacked {reserve.lacked}."]
+        lines.append(f"It ran dry after {time_text(reserve.lasted_ms)}, and lacked {reserve.lacked}.")
+        if reserve.pool and _owned_nothing(reserve):
+            lines.append("It owned no part of the pool yet, as a host asks for a part with its first address there.")
+        return lines
+    if reserve.has_no_ring:
+        return [*lines, "None of its hosts reached the ring, so no range or pool of any size would help."]
     lines.append(_forecast(reserve))
     if reserve.has_later_host_events:
         lines.append("That leaves out the hosts that join, go down or depart later.")
     return lines
+
+
+def _owned_nothing(reserve: Reserve) -> bool:
+    return not reserve.free_at_start and not reserve.running_at_start
 
 
 def _forecast(reserve: Reserve) -> str:
@@ -135,19 +144,29 @@ def advice(outcome: Outcome) -> list[str]:
         was_tried = outcome.trials and why == INTERRUPTED and change != "founders"
         lines.append(f"{CHANGES[change]} was not tried{' further' if was_tried else ''}: {why}.")
     if outcome.advice is not None:
-        return [*lines, f"Advice: set {edits_text(outcome.advice.edits)}.{HALF_SIZE[outcome.advice.half_size]}"]
+        return [*lines, f"Advice: set {edits_text(outcome.advice.edits)}.{_half_size(outcome.advice)}"]
     if outcome.violation or INTERRUPTED in outcome.untried.values():
         return lines
     verdict = "Nothing that was played is enough." if outcome.trials else "No change could be played."
-    lines.append(f"{verdict} Start fewer containers, or keep the hosts in reach of each other.")
-    dry = (reserve for reserve in outcome.reserves if reserve.lacked)
+    dry = [reserve for reserve in outcome.reserves if reserve.lacked]
+    if any(map(_owned_nothing, dry)):
+        lines.append(f"{verdict} A side owned no addresses: start a container on its hosts before the split.")
+    else:
+        lines.append(f"{verdict} Start fewer containers, or keep the hosts in reach of each other.")
     if any(alternative.free_at_start == SHARE_MAX for reserve in dry for alternative in reserve.alternatives):
         lines.append(f"The share of a host that joins has at most {SHARE_MAX} addresses.")
     return lines
 
 
+def _half_size(advice: Advice) -> str:
+    if advice.half_size == "unknown" and advice.smallest:
+        names = " or ".join(pool or "the range" for pool in advice.smallest)
+        return f" Half the size of {names} was not enough. The other sizes may be larger than needed."
+    return HALF_SIZE[advice.half_size]
+
+
 def _tried(trial: Trial) -> str:
-    verdict = f"not enough, {trial.refused_for_lack} refused" if trial.refused_for_lack else "enough"
+    verdict = f"not enough, {trial.refused_for_lack} refused" if trial.refused_for_lack else "enough with this seed"
     return f"Played again with {edits_text(trial.edits)}: {verdict}."
 
 

@@ -67,6 +67,8 @@ class Advice(Struct):
     edits: list[Edit]
     half_size: Literal["too small", "unknown"] | None
     """What the plays say about half of each size. None if no size grows."""
+    smallest: list[str] = []
+    """The pools for which half the size was played with the other sizes of the advice. "" stands for the range."""
 
 
 class Reserve(Struct):
@@ -85,12 +87,14 @@ class Reserve(Struct):
     """The lowest of the samples during the split."""
     has_lost_hosts: bool = False
     """A host that ran at the start was down or gone at the end, with its free addresses."""
+    has_no_ring: bool = False
+    """None of its hosts had reached the ring at the end."""
     lasted_ms: int | None = None
     """From the beginning of the split until the side ran dry. None if it did not."""
     would_last_ms: int | None = None
     """The same if the split went on. None unless `forecast` is "runs dry"."""
     forecast: Literal["runs dry", "never runs dry", "close"] | None = None
-    """If the split went on, with the same hosts and the load of the file. None if the side ran dry or lost hosts."""
+    """If the split went on, with the same hosts and the file's load. None if it ran dry, lost hosts or has no ring."""
     would_peak_at: int | None = None
     """The most containers that would run from the end of the split on. None without a forecast or such a limit."""
     addresses_at_end: int | None = None

@@ -71,7 +71,8 @@ class ReserveWatch:
         reserve.free_at_end = self._free()
         reserve.fewest_free = min(reserve.fewest_free, reserve.free_at_end)
         reserve.has_lost_hosts = not self._peers_at_start <= self._site.running_among(reserve.hosts)
-        if reserve.lasted_ms is None and not reserve.has_lost_hosts:
+        reserve.has_no_ring = self._site.lack_ring(reserve.hosts)
+        if reserve.lasted_ms is None and not reserve.has_lost_hosts and not reserve.has_no_ring:
             self._forecast()
             reserve.has_later_host_events = any(map(self._changes_hosts_later, self._deployment.events))
 
@@ -118,7 +119,7 @@ class ReserveWatch:
     def _note_lack(self) -> None:
         unserved = self._containers.unserved_on(self._users, self.reserve.pool)
         waiting = self._containers.waiting_on(self._users, self.reserve.pool)
-        if not unserved and not waiting:
+        if (not unserved and not waiting) or self._site.lack_ring(self.reserve.hosts):
             return
         free = self._free()
         # While the side has addresses, a grant for the waiting starts may be on its way, and no host counts it as free.

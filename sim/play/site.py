@@ -196,6 +196,11 @@ class Site:
         may_issue = isinstance(peer, Peer) and bool(peer.cluster) and not peer.state.history.on_hold
         return may_issue and not self.free(name, pool)
 
+    def lack_ring(self, names: Sequence[str]) -> bool:
+        """Whether some of these hosts run, and none of them has reached the ring."""
+        peers = list(self._running(names))
+        return bool(peers) and not any(peer.cluster for peer in peers)
+
     def free(self, name: str, pool: str) -> int:
         """How many addresses a host can issue without asking another host. Resting addresses count."""
         return self.free_among([name], pool, [name])

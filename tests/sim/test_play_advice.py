@@ -13,13 +13,16 @@ from unittest.mock import Mock
 
 import pytest
 from effort import times
+from msgspec import structs
 
 from ringipam.errors import NotReadyError
 from sim.__main__ import main
 from sim.checkers import Violation
+from sim.play.alternatives import Search
 from sim.play.answer import advice, in_words
+from sim.play.deployment import Deployment
 from sim.play.edits import Editor, edits_text
-from sim.play.outcome import Outcome
+from sim.play.outcome import Advice, Outcome
 from sim.play.player import Player, play
 from sim.play.reading import load
 from sim.play.sizes import Result, is_hopeless, next_size
@@ -85,6 +88,7 @@ def test_the_advice_names_the_smallest_range() -> None:
     outcome = played()
 
     assert follow(outcome) == 'iprange = "10.32.0.0/22". Half the size was not enough.'
+    assert 'Played again with iprange = "10.32.0.0/22": enough with this seed.' in advice(outcome)
     assert "Played again with founders = 2: not enough, 69 refused." in advice(outcome)
     assert [(tried.change, tried.helps) for tried in outcome.reserves[1].alternatives] == [
         ("iprange", True),
@@ -181,6 +185,25 @@ def test_of_two_plays_with_as_many_doublings_the_advice_has_fewer_addresses() ->
     assert outcome.advice.edits[0].value == enough[1]
 
 
+def test_a_pool_that_was_short_only_beside_a_short_pool_does_not_grow() -> None:
+    def play_again(deployment: Deployment, title: str) -> Outcome:
+        assert deployment.plan is not None
+        is_short = deployment.plan.pool["web"].subnet.size < 32
+        return structs.replace(first, refused_for_lack={"web": 1, "db": 1} if is_short else {})
+
+    plan = 'pool.web.cidr = "10.32.0.0/28"\npool.db.cidr = "10.32.0.32/28"'
+    save(f"{TWO}pool = {{ web = 1, db = 1 }}", 34, plan, 'at = "0s", delay = "1ms"')
+    deployment = load(Path("my.toml"))
+    player = Player(deployment, 1)
+    first = player.play()
+
+    Search(deployment, player.subnets, first, play_again).run()
+
+    assert advice(first)[-1] == 'Advice: set pool.web.cidr = "10.32.0.0/27" in the plan. Half the size was not enough.'
+    first.advice = Advice([], "unknown", smallest=["web"])
+    assert advice(first)[-1].endswith("of web was not enough. The other sizes may be larger than needed.")
+
+
 def test_the_answer_says_if_nothing_is_enough() -> None:
     """A host that joins gets no share of a pool."""
     events = 'at = "0s", join = { b = 1 } }, { at = "3s", split = ["b"]'
@@ -190,7 +213,19 @@ def test_the_answer_says_if_nothing_is_enough() -> None:
 
     assert outcome.advice is None
     assert all(trial.refused_for_lack for trial in outcome.trials)
-    assert advice(outcome)[-1].startswith("Nothing that was played is enough.")
+    assert len(set(advice(outcome))) == len(advice(outcome))
+    assert advice(outcome)[-1].startswith("Nothing that was played is enough. A side owned no addresses")
+    assert "It owned no part of the pool yet" in in_words(outcome)
+
+
+def test_a_side_that_never_reached_the_ring_does_not_run_dry() -> None:
+    events = 'at = "0s", split = [["a-1"], ["a-2"]] }, { at = "1s", join = { b = 1 }'
+    save('iprange = "10.32.0.0/26"\nhosts = { a = 2 }\ntimeout = "2s"', 5, event=events)
+
+    said = in_words(played())
+
+    assert "None of its hosts reached the ring" in said
+    assert not re.search("It ran dry|for lack", said)
 
 
 def test_no_range_is_enough_for_a_host_that_joins_and_needs_more_than_the_largest_share() -> None:
