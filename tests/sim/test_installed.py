@@ -12,8 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from sim import checkout
-
 ROOT = Path(__file__).parents[2]
 EVERY_MODULE = """
 import importlib, pkgutil, ringipam_sim
@@ -80,5 +78,6 @@ def test_what_needs_a_checkout_says_so(site: Path, command: str) -> None:
 
 def test_the_command_of_a_checkout_has_the_name_by_which_it_was_called(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.argv", [".venv/bin/ringipam-sim"])
+    monkeypatch.delitem(sys.modules, "sim.checkout", raising=False)
 
-    assert runpy.run_path(checkout.__file__, run_name="sim.checkout")["COMMAND"] == "ringipam-sim"
+    assert runpy.run_module("sim.checkout")["COMMAND"] == "ringipam-sim"
