@@ -36,12 +36,12 @@ def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.chdir(tmp_path)
 
 
-def save(setting: str, burst: int, plan: str = "", event: str = 'at = "3s", split = ["b"]') -> None:
+def save(setting: str, burst: int, plan: str = "", event: str = 'at = "3s", split = ["b"]', seconds: int = 10) -> None:
     if plan:
         Path("plan.toml").write_text(plan)
         setting += '\nplan = "plan.toml"'
     events = f'{{ {event} }}, {{ at = "4s", burst = {burst}, on = "b" }}'
-    Path("my.toml").write_text(f'{setting}\nduration = "10s"\nevent = [{events}]\n')
+    Path("my.toml").write_text(f'{setting}\nduration = "{seconds}s"\nevent = [{events}]\n')
 
 
 def played() -> Outcome:
@@ -320,7 +320,7 @@ def draw_files(draw: Random) -> None:
         f"founders = {draw.choice([1, sum(hosts.values())])}",
         f"starts_per_minute = {draw.choice([0, 30, 120])}",
         f'lifetime = "{draw.choice([5, 60])}s"',
-        'timeout = "4s"',  # shorter than any split, which would otherwise only delay the starts
+        'timeout = "8s"',  # it ends before any split does, but after a lone host has stopped waiting for its peers
     ]
     prefix = ranges[0].rpartition(".")[0]
     plan = f'pool.web = {{ cidr = "{prefix}.16/28", gateway = "{prefix}.17" }}\npool.db.cidr = "{prefix}.32/28"'
@@ -328,9 +328,9 @@ def draw_files(draw: Random) -> None:
     lines.append(f"pool = {toml(pools)}")
     if "net" in pools:
         lines.append("networks.net = {}")
-    event = draw.choice(['split = ["b"]', 'split = ["b"]', 'split = ["b-1"], for = "6s"', 'crash = "a-1"'])
+    event = draw.choice(['split = ["b"]', 'split = ["b"]', 'split = ["b-1"], for = "10s"', 'crash = "a-1"'])
     burst = draw.randint(130, 200) if "" in pools else draw.randint(20, 100)
-    save("\n".join(lines), burst, plan if {"web", "db"} & {*pools} else "", f'at = "3s", {event}')
+    save("\n".join(lines), burst, plan if {"web", "db"} & {*pools} else "", f'at = "3s", {event}', seconds=14)
 
 
 @pytest.mark.feature("networks")
