@@ -13,10 +13,10 @@ from ringipam.client.blocking import Client, each_event
 from ringipam.client.concurrent import AsyncClient
 from ringipam.client.guests import T
 from ringipam.errors import RequestError
-from sim.play.daemon import SimulatedDaemon, SimulatedEvents, needs_real_host
-from sim.play.guests import Guests
+from sim.clients.daemon import SimulatedDaemon, SimulatedEvents, needs_real_host
+from sim.clients.guests import Guests
+from sim.clients.turns import Turns
 from sim.play.site import Site, answer_of
-from sim.play.turns import Turns
 
 if TYPE_CHECKING:
     from ringipam import results
@@ -27,7 +27,8 @@ class Host(Client):
 
     A request lets simulated time pass until it is answered. `connect_guest` and `disconnect_guest` decide as on a real
     host, but keep the links in memory, and write no `resolv_conf`. A method that needs the kernel, the files or the
-    HTTP server of a real host raises RequestError: `routes`, `tunnels`, `metrics`, `history`, `audit` and `add_token`.
+    HTTP server of a real host raises RequestError: `routes`, `tunnels`, `metrics`, `history`, `audit`, `add_token`
+    and `dns_names`.
     """
 
     _daemon: SimulatedDaemon
@@ -83,7 +84,7 @@ class _AsyncHost(SimulatedDaemon, AsyncClient):
         await self._turns.sleep(ms)
 
     def _slept_ms(self) -> int:
-        return self._turns.slept_ms
+        return 0  # its sleeps let no time pass
 
     async def _blocking(self, function: Callable[[], T]) -> T:
         await checkpoint()

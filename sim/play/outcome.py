@@ -51,7 +51,7 @@ class Edit(Struct):
     file: Literal["deployment", "plan"]
     key: str
     """As in TOML, such as `pool.web.cidr`."""
-    value: int | str | list[str] | dict[str, int | str]
+    value: int | str | list[str] | dict[str, dict[str, int | str]]
 
 
 class Trial(Struct):
@@ -67,6 +67,8 @@ class Advice(Struct):
     edits: list[Edit]
     half_size: Literal["too small", "unknown"] | None
     """What the plays say about half of each size. None if no size grows."""
+    smallest: list[str] = []
+    """The pools for which half the size was played with the other sizes of the advice. "" stands for the range."""
 
 
 class Reserve(Struct):
@@ -85,20 +87,24 @@ class Reserve(Struct):
     """The lowest of the samples during the split."""
     has_lost_hosts: bool = False
     """A host that ran at the start was down or gone at the end, with its free addresses."""
+    has_no_ring: bool = False
+    """None of its hosts had reached the ring at the end."""
     lasted_ms: int | None = None
     """From the beginning of the split until the side ran dry. None if it did not."""
     would_last_ms: int | None = None
     """The same if the split went on. None unless `forecast` is "runs dry"."""
     forecast: Literal["runs dry", "never runs dry", "close"] | None = None
-    """If the split went on, with the same hosts and the load of the file. None if the side ran dry or lost hosts."""
+    """If the split went on, with the same hosts and the file's load. None if it ran dry, lost hosts or has no ring."""
     would_peak_at: int | None = None
     """The most containers that would run from the end of the split on. None without a forecast or such a limit."""
+    addresses_at_end: int | None = None
+    """The free and the used addresses that the forecast counts on. None without a forecast."""
     has_later_host_events: bool = False
     """The file lets hosts join, go down or depart after the split. The forecast leaves that out."""
     lacked: int = 0
     """With so many more free addresses at the start, all containers would have got one."""
     alternatives: list[Alternative] = []
-    """Only for a side that ran dry, if starts were refused."""
+    """Only for a side that ran dry, if starts were refused, and only the kinds of change that `trials` has."""
     free: list[int] = []
     """At each sample of the whole run."""
     refused: list[int] = []

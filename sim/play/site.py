@@ -17,6 +17,7 @@ from ringipam.model.address import Cidr, Range
 from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, Init, Mode
 from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan
+from sim.checkers import Violation
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.ownership.possession import NoAddressPossessedTwice
 from sim.play.logs import Logs
@@ -195,6 +196,11 @@ class Site:
         may_issue = isinstance(peer, Peer) and bool(peer.cluster) and not peer.state.history.on_hold
         return may_issue and not self.free(name, pool)
 
+    def lack_ring(self, names: Sequence[str]) -> bool:
+        """Whether some of these hosts run, and none of them has reached the ring."""
+        peers = list(self._running(names))
+        return bool(peers) and not any(peer.cluster for peer in peers)
+
     def free(self, name: str, pool: str) -> int:
         """How many addresses a host can issue without asking another host. Resting addresses count."""
         return self.free_among([name], pool, [name])
@@ -234,6 +240,11 @@ def answer_of(request: Request) -> Any:
     if isinstance(request.answer, RingIpamError):
         raise request.answer
     return request.typed_answer
+
+
+def violation_text(violation: Violation) -> str:
+    """What has happened, without the checker and the time of the world."""
+    return violation.text.partition(" ms: ")[2]
 
 
 def sides_of(hosts: Sequence[str], splits: Sequence[Sides]) -> list[list[str]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import runpy
 import subprocess
 import sys
 import sysconfig
@@ -73,3 +74,10 @@ def test_what_needs_a_checkout_says_so(site: Path, command: str) -> None:
     assert done.returncode == 2
     assert done.stderr.startswith("ringipam-sim: ")
     assert "needs a checkout" in done.stderr
+
+
+def test_the_command_of_a_checkout_has_the_name_by_which_it_was_called(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.argv", [".venv/bin/ringipam-sim"])
+    monkeypatch.delitem(sys.modules, "sim.checkout", raising=False)
+
+    assert runpy.run_module("sim.checkout")["COMMAND"] == "ringipam-sim"

@@ -76,6 +76,25 @@ def test_concurrent_calls_give_one_run_however_the_tasks_are_scheduled() -> None
     assert [anyio.run(start_many_guests, backend="trio") for _ in range(3)] == [expected] * 3
 
 
+def test_equal_requests_go_in_the_order_in_which_their_tasks_were_started(run: Run) -> None:
+    client = Cluster(1)["host1"].async_client
+    answered = []
+
+    async def ask(number: int) -> None:
+        await client.status()
+        answered.append(number)
+
+    async def main() -> None:
+        async with anyio.create_task_group() as tasks:
+            for number in range(4):
+                tasks.start_soon(ask, number)
+
+    for _ in range(10):
+        run(main)
+
+    assert answered == [0, 1, 2, 3] * 10
+
+
 def test_concurrent_calls_wait_side_by_side() -> None:
     cluster = with_a_dry_host()
     client = cluster["host2"].async_client
@@ -185,17 +204,41 @@ def test_a_task_follows_the_events_while_the_test_goes_on(run: Run) -> None:
             await client.allocate("web")
             cluster.advance("11m")
             cluster["host2"].crash()
+            cluster.advance("1m")
 
     run(main)
 
     assert cluster["host1"].status()["peers"]["alive"] == 0
 
 
-def test_waiting_for_an_event_that_never_comes_ends_with_an_error() -> None:
+def test_a_task_that_follows_the_events_lets_no_time_pass(run: Run) -> None:
+    cluster = Cluster(1)
+    client = cluster["host1"].async_client
+
+    async def follow() -> None:
+        async for _ in client.events():
+            pass
+
+    async def main() -> None:
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(follow)
+            await client.allocate("first")
+            before = cluster.now
+            await some_turns(200)
+            assert cluster.now == before
+            await client.allocate("second")
+            tasks.cancel_scope.cancel()
+
+    run(main)
+
+
+def test_waiting_for_an_event_that_never_comes_ends_with_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sim.clients.turns.IDLE_S_MAX", 0.01)
+
     async def main() -> object:
         return [event async for event in Cluster(1)["host1"].async_client.events(interval=60)]
 
-    with pytest.raises(RequestError, match="host1 had no event for 10m"):
+    with pytest.raises(RequestError, match="for simulated time to pass"):
         asyncio.run(main())
 
 
