@@ -25,7 +25,7 @@ from pathlib import Path
 from packages import manuals
 from packages.tools import MACHINES, PROJECT, ROOT, VERSION, progress, require, run, write
 
-PYTHONS = (11, 12, 13, 14)
+PYTHONS = (11, 12, 13, 14, 15)
 """The minor versions of Python 3 that the package runs with."""
 GLIBC = "2.28"
 HOME = "usr/lib/ringipam"

@@ -14,7 +14,7 @@ from sim.__main__ import main
 from sim.runs.run import Plan, run
 
 ROOT = Path(__file__).parents[2]
-SUPPORTED = ("3.11", "3.12", "3.13", "3.14")
+SUPPORTED = ("3.11", "3.12", "3.13", "3.14", "3.15")
 NEEDS = ("msgpack", "msgspec", "sortedcontainers", "tqdm")
 SEEDS = (4, 12, 31)
 
