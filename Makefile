@@ -6,6 +6,7 @@ PIP := $(PY) -m pip install --quiet --disable-pip-version-check
 STATE := $(CURDIR)/.state
 IPRANGE := 10.32.0.0/12
 FUZZ_SECONDS := 600
+FUZZ_PYTHON := python3.14
 ARCH :=
 CONSTRAINTS := .ci/constraints.txt
 UPGRADE :=
@@ -129,9 +130,11 @@ mutants: env     ## show which checker catches each broken variant of the core
 explore: env     ## try every order of events in small worlds
 	$(PY) -m sim explore
 
-fuzz: env        ## run each fuzzing target for FUZZ_SECONDS; `make test` repeats what failed
-	$(PIP) -c $(CONSTRAINTS) --editable '.[dev,fuzz]'
-	$(PY) tests/fuzz/campaign.py $(FUZZ_SECONDS)
+# atheris has no build for Python 3.15, so it gets an environment of its own.
+fuzz:            ## run each fuzzing target for FUZZ_SECONDS, with python3.14; `make test` repeats what failed
+	$(FUZZ_PYTHON) -m venv build/fuzz
+	build/fuzz/bin/pip install --quiet -c $(CONSTRAINTS) --editable '.[dev,fuzz]'
+	build/fuzz/bin/python tests/fuzz/campaign.py $(FUZZ_SECONDS)
 
 soak: env        ## run three hosts for an hour with random kills and network cuts; needs root
 	$(PY) -m benchmarks.soak --minutes 60 --plot docs/img/soak.svg

@@ -130,7 +130,7 @@ def _modules() -> Iterator[tuple[str, Groups]]:
 class _Root(Parser):
     """The parser of `ringipam` itself, whose help groups the commands by task."""
 
-    def format_help(self) -> str:
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:
         # argparse can group arguments, but not commands. So a second parser shows each command as an argument.
         usage = "%(prog)s [--help] [--version] COMMAND ..."
         epilog = "`ringipam COMMAND --help` explains a command."

@@ -283,7 +283,8 @@ class _Archive(SourceLoader):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        return spec_from_loader(fullname, self) if self.has(fullname) else None
+        loader: Any = self  # the stubs still demand `load_module`, which Python 3.15 has removed
+        return spec_from_loader(fullname, loader) if self.has(fullname) else None
 
     def has(self, fullname: str) -> bool:
         return fullname.partition(".")[0] == self._package and self.get_filename(fullname) in self._sources
