@@ -99,6 +99,8 @@ def _context(ca: str | Path | None, cert: str | Path | None, key: str | Path | N
 
     try:
         context = ssl.create_default_context(cafile=ca)
+        if ca is not None:
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # it refuses an authority from a plain `openssl req -x509`
         if cert is not None:
             context.load_cert_chain(cert, key, password=lambda: "")
     except (ssl.SSLError, OSError) as error:
