@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from io import BytesIO, TextIOWrapper
@@ -203,6 +204,7 @@ def test_every_range_is_shown(run: Run, book: FakeNode) -> None:
     assert "range    fd00:32::/64: 2^63 addresses owned here, 9.2e18 of them free" in lines
     assert run("ring").out.startswith("10.32.0.0/12, fd00:32::/64, cluster 6f1c, 1 token\n")
     assert "4,096 + 2^63  4,000 + 2^63" in run("peers").out
+    assert re.search(r"\nOWNED and FREE are of 10\.\S+ \+ fd\S+\n", run("peers").out)
 
 
 def test_prime_connect_and_forget_are_quiet(run: Run, book: FakeNode) -> None:

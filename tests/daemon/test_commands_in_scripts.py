@@ -315,7 +315,7 @@ def test_lookup_and_why_take_a_leased_name_on_any_host(h1: Shell, h2: Shell) -> 
 
 def test_peers_shows_the_release_of_each_host(h1: Shell) -> None:
     assert [one["release"] for one in json.loads(h1("peers", "--json"))["peers"]] == [release()]
-    assert h1("peers").split()[-1] == release()
+    assert h1("peers").splitlines()[1].split()[-1] == release()
 
 
 @pytest.mark.skipif(not shutil.which("jq"), reason="needs jq")

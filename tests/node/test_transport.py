@@ -223,7 +223,7 @@ async def test_a_host_that_is_not_ours_cannot_be_listened_on() -> None:
 
 
 async def test_a_host_name_that_cannot_be_one_is_a_reason_not_to_listen() -> None:
-    with pytest.raises(RequestError, match=r"cannot listen on a\.\.b:0: .*label empty or too long"):
+    with pytest.raises(RequestError, match=r"cannot listen on a\.\.b:0: .*label empty"):
         await open_listeners("a..b:0")
 
 

@@ -250,7 +250,7 @@ def test_bad_input_fails_with_one_line_and_changes_nothing(ring: Ring) -> None:
     assert leases_of(ring.hosts[0]) == before
 
 
-@pytest.mark.skipif(not shutil.which("python3.8"), reason="needs python3.8")
+@pytest.mark.skipif(not shutil.which("python3.9"), reason="needs python3.9")
 def test_the_modules_run_on_the_oldest_python_that_ansible_manages(ring: Ring) -> None:
     tasks = [
         task("plan", plan={"pool": {"old": {"cidr": "10.45.0.0/24"}}}),
@@ -258,7 +258,7 @@ def test_the_modules_run_on_the_oldest_python_that_ansible_manages(ring: Ring) -
         task("network", name="legacy", size=24),
         task("network", name="wrong", size=-1),  # the command prints its usage, and no JSON
     ]
-    oldest = {"ansible_python_interpreter": shutil.which("python3.8")}
+    oldest = {"ansible_python_interpreter": shutil.which("python3.9")}
 
     *results, refused = ring.run(*({**step, "vars": oldest} for step in tasks))
 

@@ -1,7 +1,9 @@
-"""A fixture for tests on a broken core."""
+"""Fixtures for tests on a broken core."""
 
 from __future__ import annotations
 
+import multiprocessing
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 
@@ -10,6 +12,16 @@ import pytest
 from sim.mutants import applied
 
 Planting = Callable[[str], None]
+
+
+@pytest.fixture(autouse=True)
+def _forked_workers() -> Iterator[None]:
+    """Workers are forked, as in the commands. Python warns of that because of pytest's own threads."""
+    warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
+    before = multiprocessing.get_start_method(allow_none=True)
+    multiprocessing.set_start_method("fork", force=True)
+    yield
+    multiprocessing.set_start_method(before, force=True)
 
 
 @pytest.fixture

@@ -247,19 +247,24 @@ def test_a_node_refuses_a_forked_child_which_leaves_the_block_without_ending_the
 @pytest.mark.parametrize("opening", ["open_host", "open_node"])
 def test_a_child_that_outlives_kill_9_blocks_no_restart_and_loses_no_lease(host, opening):
     source = """
-        import socket
+        import contextlib
         config = replace(config, dns=True, dns_upstream="192.168.77.9", http="127.0.0.1:6785")
+        block = contextlib.AsyncExitStack()
 
-        async def main():
-            async with getattr(ringipam, sys.argv[1])(config) as host:
-                await host.allocate(sys.argv[2])
-                print(sorted(lease.id for lease in await host.leases()), flush=True)
-                if not (child := os.fork()):
-                    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-                    print(os.getpid(), flush=True)
-                time.sleep(120)
+        async def enter():
+            host = await block.enter_async_context(getattr(ringipam, sys.argv[1])(config))
+            await host.allocate(sys.argv[2])
+            print(sorted(lease.id for lease in await host.leases()), flush=True)
 
-        asyncio.run(main())
+        loop = asyncio.new_event_loop()
+        loop.run_until_complete(enter())
+        if not os.fork():  # outside of a task, from which asyncio lets no child exit
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+            print(os.getpid(), flush=True)
+        try:
+            time.sleep(120)
+        finally:
+            asyncio.run(block.aclose())
     """
     children = []
     for holder, expected in ("a", ["a"]), ("b", ["a", "b"]), ("c", ["a", "b", "c"]):
