@@ -271,7 +271,7 @@ def test_the_role_finds_a_wheel_that_is_not_in_the_path_of_sudo_and_passes_adver
     variables = {"ringipam_step": "Test", "ringipam_arguments": [], "ringipam_only_look": True}
     variables |= {
         "ringipam_iprange": ["10.32.0.0/12"],
-        "ringipam_password": "secret",
+        "ringipam_password": "secret" * 12_000,  # more than a pipe holds, so a shell that ends at once breaks it
         "ringipam_advertise": "203.0.113.7",
     }
     tasks = [{"include_role": role}, {"debug": {"var": "ringipam_setup.words"}}]

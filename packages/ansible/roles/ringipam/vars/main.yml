@@ -9,7 +9,12 @@ ringipam_peers: >-
   {{ peers }}
 
 # A wheel's command is in /usr/local/bin, which RHEL's sudo leaves out of PATH.
-ringipam_command: [/bin/sh, -c, 'PATH="$PATH:/usr/local/bin"; exec ringipam "$@"', sh]
+# Without ringipam, the shell reads the password first. Otherwise Ansible can report a broken pipe instead.
+ringipam_command:
+  - /bin/sh
+  - -c
+  - PATH="$PATH:/usr/local/bin"; [ "$1" != setup ] || command -v ringipam >/dev/null || read -r _; exec ringipam "$@"
+  - sh
 
 ringipam_is_new: "{{ not ringipam_files.results[0].stat.exists }}"
 ringipam_has_data: "{{ ringipam_files.results[1].stat.exists }}"
