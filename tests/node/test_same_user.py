@@ -25,7 +25,7 @@ from ringipam.node.transport import Transport, bound_to, open_listeners
 NOBODY = 65534
 FIRST_FRAME = frame(Hello(6, 7, "other.77c1", (parse_cidr("10.0.0.0/8"),), "", ":6783", 1, False, 1)).hex()
 PROCESS = """
-import os, socket, sys
+import encodings.idna, os, socket, sys  # another user may not be able to read this Python
 os.setuid(int(sys.argv[1]))
 if len(sys.argv) > 2:
     connection = socket.create_connection((sys.argv[2], int(sys.argv[3])))
