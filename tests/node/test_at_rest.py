@@ -45,9 +45,14 @@ RANGE = parse_cidr("10.32.0.0/12")
 
 @pytest.fixture
 def host() -> Iterator[str]:
-    """A network namespace with one network."""
+    """A network namespace with one network, which changes only if a test changes it.
+
+    Its links have no IPv6. The kernel would report their link-local addresses one or two real seconds later, which can
+    be at any time of a clock that jumps.
+    """
     name = f"ri{os.getpid()}-rest"
     add_namespace(name)
+    inside(name, partial(Path("/proc/sys/net/ipv6/conf/default/disable_ipv6").write_text, "1"))
     with inside(name, Netlink) as netlink:
         add_veth(netlink, "eth0", "eth1", name)
         for link in "lo", "eth0", "eth1":
@@ -212,9 +217,8 @@ def test_own_routes_are_told_from_those_of_other_programs(host: str) -> None:
     with inside(host, Netlink) as own, inside(host, Netlink) as other, inside(host, NetworkChanges) as changes:
 
         def told() -> list[tuple[bool, Route]]:
-            """The kernel adds routes of IPv6 by itself after a link has come up."""
             notices = changes.read(own)
-            return [one for one in notices.routes if one[1].destination.family == 4] if notices else []
+            return notices.routes if notices else []
 
         put_route(own, Route(RANGE))
         assert not told()
