@@ -252,5 +252,6 @@ def test_a_host_whose_only_donor_is_down_is_not_ready_and_says_since_when(make_l
     until("it has learned the ring", lambda: is_ready(two))
     one.cut()
 
-    until("it is known to be gone", lambda: not is_ready(two))
-    until("it says so", lambda: "h1 owns 2 (unreachable for " in two.view("status")["reason"])
+    # After the loss of its last link, h2 is on hold for a moment. It can then be ready again until h1 counts as dead.
+    until("it says that h1 is gone", lambda: "h1 owns 2 (unreachable for " in str(two.view("status")["reason"]))
+    assert not is_ready(two)
