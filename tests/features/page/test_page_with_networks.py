@@ -172,12 +172,13 @@ def test_names_of_containers_stay_text_also_on_a_phone(hosts, networks, page):
 
 
 def test_4096_networks_with_thousands_of_containers_need_few_requests_and_rows(hosts, networks, page):
-    more = {f"team-{number}": f"10.44.{number // 16}.{number % 16 * 16}/28" for number in range(4_094)}
-    send(hosts[0], "PUT", "/v1/plan", plan=plan_of(SUBNETS | more))
     for first in range(0, 3_000, 1_000):
         numbers = range(first, first + 1_000)
         claims = [claim(str(IPv4Address("10.40.2.0") + number), f"job-{number}") for number in numbers]
         send(hosts[0], "POST", "/v1/import", claims=claims, timeout_s=50)
+    # The plan comes second. Claims need the other hosts, and so large a plan keeps those busy for seconds.
+    more = {f"team-{number}": f"10.44.{number // 16}.{number % 16 * 16}/28" for number in range(4_094)}
+    send(hosts[0], "PUT", "/v1/plan", plan=plan_of(SUBNETS | more))
     page.urls.clear()
     page.reload()
 
