@@ -10,7 +10,6 @@ import fcntl
 import os
 import random
 import shutil
-import signal
 import struct
 import subprocess
 import threading
@@ -20,6 +19,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
+from daemons import halt
 from process import Daemon
 
 from ringipam import Client, DaemonUnreachableError, Lease, StoreError
@@ -175,13 +175,7 @@ def _halt(daemon: Daemon) -> None:
     does not report extents that it failed to convert), and the daemon would acknowledge the lease.
     """
     assert daemon.process is not None
-    daemon.process.send_signal(signal.SIGSTOP)
-    tasks = Path(f"/proc/{daemon.process.pid}/task")
-    for _ in range(1000):
-        if all((task / "stat").read_text().rpartition(")")[2].split()[0] == "T" for task in tasks.iterdir()):
-            return
-        time.sleep(0.01)
-    pytest.fail("the daemon did not stop")
+    halt(daemon.process)
 
 
 def _lose_power(disk: Path) -> None:

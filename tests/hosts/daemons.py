@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import inspect
 import json
+import os
+import signal
 import socket
+import subprocess
 import time
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, Protocol
@@ -62,6 +65,22 @@ def until(what: str, condition: Callable[[], Any], timeout_s: float = 20.0) -> A
             return found
         time.sleep(0.05)
     raise AssertionError(f"not within {timeout_s} s: {what}")
+
+
+def halt(process: subprocess.Popen) -> None:
+    """Stop a process, and wait for that. On a busy machine, its threads go on for a while after the signal."""
+    process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+
+@contextmanager
+def stopped(process: subprocess.Popen) -> Iterator[None]:
+    """Let a process do nothing during the block."""
+    halt(process)
+    try:
+        yield
+    finally:
+        process.send_signal(signal.SIGCONT)
 
 
 async def until_async(condition: Callable[[], Any], timeout_s: float = 20.0) -> None:

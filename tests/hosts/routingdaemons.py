@@ -3,26 +3,14 @@
 from __future__ import annotations
 
 import shutil
-import signal
 import subprocess
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager
 from pathlib import Path
 
-from daemons import until
+from daemons import stopped, until
 from lab import entering, run
 
 EXAMPLES = Path(__file__).parents[2] / "docs/examples"
-
-
-@contextmanager
-def stopped(process: subprocess.Popen) -> Iterator[None]:
-    """Let a process do nothing during the block."""
-    process.send_signal(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        process.send_signal(signal.SIGCONT)
 
 
 class Daemons:

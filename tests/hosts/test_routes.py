@@ -15,10 +15,9 @@ from pathlib import Path
 from socket import socket
 
 import pytest
-from daemons import until
+from daemons import stopped, until
 from lab import RINGIPAM, Host, Lab, entering, run
 from reaching import RANGES, STATIC, connect, lease, opened, unreached
-from routingdaemons import stopped
 
 from ringipam.features.routes.host import LEARN_S
 from ringipam.kernel import routes as kernel

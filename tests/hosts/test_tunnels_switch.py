@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from daemons import stopped
 from lab import RINGIPAM, Lab, entering, run
 from reaching import RANGES, lease
-from routingdaemons import stopped
 from support.repeating import twice
 from tunnelling import (
     INTERFACE,

@@ -13,9 +13,9 @@ from tempfile import TemporaryDirectory
 from threading import Barrier
 
 import pytest
-from daemons import answer, until, warnings
+from daemons import answer, stopped, until, warnings
 from lab import RINGIPAM, Host, Lab, leases_of, run
-from routingdaemons import Daemons, stopped
+from routingdaemons import Daemons
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("bird") is None, reason="needs bird")]
 

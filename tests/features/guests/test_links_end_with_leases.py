@@ -5,10 +5,10 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import pytest
-from daemons import until
+from daemons import stopped, until
 from guest_hosts import RANGES, GuestHost, reaches
 from lab import Lab
 
@@ -76,8 +76,12 @@ def test_a_release_waits_for_the_link_of_a_caller_that_is_then_killed(host):
 def test_a_link_that_a_stopped_caller_makes_after_the_release_is_removed(host):
     leases = host.client.allocate_all("vm", RANGES)
 
-    with admitted_caller(host):
-        assert host.client.release(leases[1]) == leases[1:]
+    with ExitStack() as stack:
+        with admitted_caller(host):
+            assert host.client.release(leases[1]) == leases[1:]
+            time.sleep(0.3)  # the first looks find no link
+            stack.enter_context(stopped(host.daemon))  # or it can remove the link before the caller has finished it
+        assert host.links()
 
     until("the link is gone", lambda: not host.links())
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from clients import Clients
-from daemons import until
+from daemons import stopped, until
 from lab import RINGIPAM, Host, Lab, entering, run
 from support.repeating import twice
 
@@ -101,10 +101,8 @@ def test_a_stopped_daemon_cannot_keep_the_address(site: Site) -> None:
     host = site.host_of(WEB)
     assert host.daemon is not None
 
-    host.daemon.send_signal(signal.SIGSTOP)
-
-    site.wait_until_it_leaves(host)
-    host.daemon.send_signal(signal.SIGCONT)
+    with stopped(host.daemon):
+        site.wait_until_it_leaves(host)
 
 
 def test_a_partition_and_in_mode_available_a_merge(site: Site) -> None:
@@ -343,9 +341,8 @@ def test_a_host_whose_own_address_is_set_again_goes_on_to_send_from_it(alone: Ho
 
     own = f"{alone.address}/24 dev br0"
     assert alone.daemon is not None
-    alone.daemon.send_signal(signal.SIGSTOP)  # or it can mend this before the test has seen it
-    at_first = source(f"addr del {own}", f"addr add {own}")
-    alone.daemon.send_signal(signal.SIGCONT)
+    with stopped(alone.daemon):  # or it can mend this before the test has seen it
+        at_first = source(f"addr del {own}", f"addr add {own}")
 
     assert at_first == WEB
     until("the host sends from its own address", lambda: source() == alone.address)
