@@ -182,7 +182,11 @@ class TrioThread(threading.Thread, Generic[T]):
     async def close(self) -> None:
         if not self.is_forked:
             self.stop()
-            await result_of(self.ended)
+            try:
+                await result_of(self.ended)
+            finally:
+                if self.ended.done():
+                    self.join()  # it has only a few instructions left
 
     def open_blocking(self) -> T:
         self.start()
@@ -195,4 +199,6 @@ class TrioThread(threading.Thread, Generic[T]):
     def close_blocking(self) -> None:
         if not self.is_forked:
             self.stop()
+            wait([self.ended])
+            self.join()
             self.ended.result()
