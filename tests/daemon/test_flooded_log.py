@@ -6,6 +6,7 @@ import json
 import socket
 from typing import Any
 
+from ports import free_port
 from process import Daemon
 
 from ringipam.host.journal import LINES_MAX
@@ -21,8 +22,7 @@ def knock(source: str, endpoint: tuple[str, int]) -> None:
 
 
 def test_connections_of_strangers_are_logged_in_a_few_lines_and_a_count(daemon: Daemon) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        endpoint: tuple[str, int] = free.getsockname()
+    endpoint = "127.0.0.1", free_port()
     daemon.options = ("--listen", f"{endpoint[0]}:{endpoint[1]}", "--log-format", "json")
     client = daemon.start()
 

@@ -11,6 +11,11 @@ from lab import Host, Lab, assert_no_address_twice, rings_equal
 pytestmark = pytest.mark.root
 
 
+def links(host: Host) -> set[str]:
+    """The names of the hosts with which this one has a link."""
+    return {peer["name"] for peer in host.view("peers")["peers"] if peer["linked"]}
+
+
 def test_a_host_alone_works_without_peers(make_lab: Callable[..., Lab]) -> None:
     lab = make_lab(1)
     host = lab.hosts[0]
@@ -147,6 +152,7 @@ def test_a_host_with_a_mistyped_range_is_refused_alone_and_joins_as_status_says(
     late.launch(one.endpoint, two.endpoint)
 
     until("all are ready", lambda: {host.state() for host in lab.hosts} == {"ready"})
+    until("both have let it in", lambda: "h3" in links(one) & links(two))
     assert one.view("status")["warnings"] == two.view("status")["warnings"] == []
 
 
@@ -175,7 +181,7 @@ def test_more_hosts_than_were_announced_form_no_ring_and_say_so(make_lab: Callab
     first.launch("--init", "consensus=2")
     for host in others:
         host.launch("--init", "consensus=2", first.endpoint)
-    until("the first host knows both others", lambda: sum(one["linked"] for one in first.view("peers")["peers"]) == 2)
+    until("the first host knows both others", lambda: len(links(first)) == 2)
 
     status, why = first.fails("allocate", "c1", "--timeout", "10")
 
@@ -215,6 +221,8 @@ def test_a_host_that_has_joined_is_ready_before_anybody_asks_and_works_on_alone(
 
     until("the second has some addresses", lambda: two.view("status")["free"])
     one.cut()
+    until("the link has ended", lambda: not links(two))
+    until("the hold after the loss of the last link is over", lambda: is_ready(two))
 
     assert two.cli("allocate", "c1", "--timeout", "1").strip()
 
@@ -228,10 +236,11 @@ def test_nobody_is_ready_while_the_range_is_full_and_a_warning_comes_before(make
 
     for number in range(28):
         one.cli("allocate", f"c{number}", "--timeout", "10")
+    two_free = 'ringipam_range_free_addresses{range="10.32.0.0/27"} 2.0'
     for host in lab.hosts:
         until("it warns", lambda host=host: "an eighth of 10.32.0.0/27 is free" in warnings(host))
         assert is_ready(host)
-        assert 'ringipam_range_free_addresses{range="10.32.0.0/27"} 2.0' in host.http("GET", "/metrics")[1]
+        until("it counts two free addresses", lambda host=host: two_free in host.http("GET", "/metrics")[1])
     for number in range(2):
         one.cli("allocate", f"last{number}", "--timeout", "10")
 

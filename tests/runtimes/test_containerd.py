@@ -250,11 +250,13 @@ def test_after_a_reboot_nothing_is_held_but_what_is_started_again(alone: Contain
     before = alone.run("again")
 
     machine.reboot()
-    machine.launch("--reap-after", "3")
+    machine.launch("--reap-after", "600")  # however long containerd takes
     alone.launch()
     for name in ("again", "forgotten"):
         alone("containers", "rm", name)
     again = alone.run("again")
 
     assert again == before
+    machine.stop()
+    machine.launch("--reap-after", REAP_AFTER_S)
     held_is(alone, {"again": again})

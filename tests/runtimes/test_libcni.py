@@ -12,7 +12,7 @@ from daemons import until
 from engines import install
 from lab import run
 from libcni import VERSIONS, Attachment, PluginError, Runtime
-from machine import Machine
+from machine import IMPATIENT, Machine
 
 pytestmark = [pytest.mark.root, pytest.mark.needs("nsenter", "unshare", "cni:bridge")]
 
@@ -205,7 +205,12 @@ def test_version_tells_all_versions_to_a_caller_that_gives_dummies_for_everythin
     assert alone(host, "1.1.0").version("ringipam") == {"cniVersion": "1.1.0", "supportedVersions": list(VERSIONS)}
 
 
-def test_gc_releases_what_is_not_listed_and_leaves_other_networks_alone(host: Machine) -> None:
+def test_gc_releases_what_is_not_listed_and_leaves_other_networks_alone(
+    host: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host.stop()
+    monkeypatch.setattr("machine.IMPATIENT", IMPATIENT.replace("0.5", "600"))  # or the reaper can come before GC
+    host.launch()
     host.run("sh", "-c", "for n in kept left lost; do ip netns add $n; done")
     runtime, other = alone(host, "1.1.0"), alone(host, "1.1.0")
     other.network["name"] = "other"
@@ -226,6 +231,10 @@ def test_gc_releases_what_is_not_listed_and_leaves_other_networks_alone(host: Ma
     runtime.collect_garbage([])
     other.collect_garbage([])
     host.run("sh", "-c", "for n in kept left; do ip netns del $n; done")
+    assert held(host) == []
+    host.stop()
+    monkeypatch.undo()
+    host.launch()
 
 
 def test_while_the_daemon_is_down_status_and_add_fail_and_del_is_made_up_for(host: Machine, netns: str) -> None:

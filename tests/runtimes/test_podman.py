@@ -286,12 +286,14 @@ def test_after_a_reboot_restarted_containers_have_their_addresses_and_the_others
     ids = {name: alone.id(name) for name in addresses}
 
     machine.reboot()
-    machine.launch("--reap-after", "4")
+    machine.launch("--reap-after", "600")  # however long Podman takes
     alone("rm", "--force", "removed")
     alone("start", "back", "also-back")
 
     expected = {ids[name]: addresses[name] for name in ("back", "also-back")}
     assert {ids[name]: alone.address(name) for name in ("back", "also-back")} == expected
+    machine.stop()
+    machine.launch("--reap-after", REAP_AFTER_S)
     until(f"held is what came back: {expected}", lambda: held(alone) == expected)
     fresh = alone.run("fresh")
     assert fresh not in expected.values()

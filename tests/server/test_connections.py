@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 from asking import FakeNode
+from ports import free_port
 from speaking import Speaker
 
 from ringipam.api.defaults import ShowPreferred
@@ -108,7 +109,7 @@ async def test_a_client_that_hangs_up_withdraws_its_request(http: Speaker, book:
 
 async def test_a_client_that_hangs_up_over_tcp_withdraws_its_request(book: FakeNode, tmp_path: Path) -> None:
     book.holding = trio.Event()
-    port = _free_port()
+    port = free_port()
     async with serve_api(book, tmp_path / "s", f"127.0.0.1:{port}", "0"):
         stream = await trio.open_tcp_stream("127.0.0.1", port)
         await stream.send_all(POST % b"c1")
@@ -258,7 +259,7 @@ async def test_at_the_end_a_request_that_goes_on_waiting_is_withdrawn(
 
 
 async def test_web_pages_do_not_reach_the_api_on_tcp(book: FakeNode, tmp_path: Path) -> None:
-    port = _free_port()
+    port = free_port()
     async with serve_api(book, tmp_path / "s", f"localhost:{port}", "0"):
         for headers, status in (
             (f"Host: 127.0.0.1:{port}", b"200"),
@@ -273,12 +274,6 @@ async def test_web_pages_do_not_reach_the_api_on_tcp(book: FakeNode, tmp_path: P
             async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
                 await stream.send_all(f"POST /ip/c1 HTTP/1.1\r\n{headers}\r\n\r\n".encode())
                 assert (await stream.receive_some()).split()[1] == status, headers
-
-
-def _free_port() -> int:
-    with tcp_listener("127.0.0.1:0") as listener:
-        port: int = listener.getsockname()[1]
-        return port
 
 
 def test_listening_sockets_do_not_block() -> None:

@@ -38,6 +38,7 @@ def attach(host, number, bridge=""):
     port = bridge or f"veth{len(host.containers)}"
     if bridge:
         shell(host.namespace, f"ip link add {bridge} up type bridge")
+        until("the bridge counts as a switch", lambda: bridge in shell(host.namespace, "nft list ruleset"))
     namespace = host.start_container(f"10.32.{number}.2/24", f"fd32:{number}::2/64", bridge=bridge)
     shell(host.namespace, f"ip address add 10.32.{number}.1/24 dev {port}")
     shell(host.namespace, f"ip address add fd32:{number}::1/64 dev {port} nodad")
