@@ -28,7 +28,7 @@ from browsing import (
     set_theme,
     sign_in,
 )
-from daemons import until
+from daemons import stopped, until
 from playwright.sync_api import expect
 
 from ringipam import Client
@@ -137,6 +137,18 @@ def allocate(host, holder, **more):
 
 def column(page, number):
     return page.locator(f"#lease-list tbody tr > :nth-child({number})")
+
+
+def wait_for_counts(page):
+    """The page tells of a host's new leases only once it has a count from that host itself."""
+
+    def have_all_answered():
+        with page.expect_response("**/v1/hosts*") as response:
+            pass
+        answer = response.value.json()
+        return all(host["age_s"] is not None and host["age_s"] <= answer["refresh_s"] for host in answer["hosts"])
+
+    until("all hosts have answered", have_all_answered, PATIENCE_MS / 1000)
 
 
 def forget_refusals(page):
@@ -317,7 +329,7 @@ def test_an_address_outside_the_ranges_leaves_the_figures_of_the_hosts(site, pag
 
 
 def test_a_block_is_one_lease_among_events_that_are_in_order(site, page):
-    expect(page.locator("#hosts tbody th")).to_have_count(3)
+    wait_for_counts(page)
     page.route("**/v1/events*", lambda route: route.abort())  # so the log comes later than what the page sees
     send(site.hosts[0], "PUT", "/v1/plan", plan={"pool": PLAN["pool"] | {"early": {"cidr": "10.32.225.0/24"}}})
     until("it is logged", lambda: "added pool early" in site.hosts[0].log)
@@ -420,6 +432,7 @@ def test_text_of_users_stays_text_also_on_a_phone(filled, page):
 def test_changes_appear_and_leave_focus_selection_and_scrolling_alone(site, page):
     page.goto(f"{URL}#at=10.50.0.0/21")
     expect(page.locator("#details")).to_contain_text("0 of 2,048")
+    wait_for_counts(page)
     square(page, "10.50.3.0/24").focus()
     page.evaluate("getSelection().selectAllChildren(document.querySelector('#details h3')), scrollTo(0, 120)")
 
@@ -430,7 +443,8 @@ def test_changes_appear_and_leave_focus_selection_and_scrolling_alone(site, page
         allocate(site.hosts[1], f"new-{number}", subnet="10.50.0.0/21")
     page.wait_for_timeout(1_600)
     assert page.urls[asked:] == []
-    set_hidden(page, False)
+    with stopped(site.hosts[1].daemon), page.expect_response("**/v1/hosts*"):  # a late answer loses no event
+        set_hidden(page, False)
 
     expect(page.locator("#events")).to_contain_text("h2: 14 more leases")
     expect(page.locator("#details")).to_contain_text("14 of 2,048")

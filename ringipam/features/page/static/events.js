@@ -17,6 +17,8 @@ let serial = 0;
 /** Differs after each start of the daemon. */
 let run = null;
 let lastNumber = 0;
+/** By peer: how many leases a host had when it last answered. */
+const leaseCounts = new Map();
 
 export const eventsQuery = () => `?after=${lastNumber}`;
 
@@ -60,11 +62,12 @@ export function noteHosts(before, after) {
     });
   }
   // The counts of a host that did not answer are older, and would seem to go back.
-  const hasAnswered = (host) => host?.leases != null && host.age_s <= after.refresh_s && !isAway(host);
-  const counted = after.hosts.filter((host) => hasAnswered(host) && hasAnswered(earlier.get(host.peer)));
+  const counted = after.hosts.filter((host) => host.leases != null && host.age_s <= after.refresh_s && !isAway(host));
   const moves = counted
-    .map((host) => [host.host, host.leases - earlier.get(host.peer).leases])
+    .filter((host) => leaseCounts.has(host.peer))
+    .map((host) => [host.host, host.leases - leaseCounts.get(host.peer)])
     .filter(([, more]) => more);
+  for (const host of counted) leaseCounts.set(host.peer, host.leases);
   const total = sum(moves, ([, more]) => more);
   if (after.hosts.length <= HOSTS_MAX) for (const [who, more] of moves) addLeases(who, more);
   else if (total) addLeases("all hosts", total);

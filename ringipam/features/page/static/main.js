@@ -95,7 +95,7 @@ function take(answer) {
   const resting = (answer) => sum(answer.hosts, (host) => sum(host.ranges, (share) => share.resting));
   const hasChanged = isUrgent || hosts.changes !== answer.changes || resting(hosts) !== resting(answer);
   if (hasChanged) for (const source of sources()) source.outdate(isUrgent);
-  if (hosts) noteHosts(hosts, answer);
+  noteHosts(hosts ?? answer, answer);
   for (const host of byName(answer.hosts)) tintOf(host.peer); // so that every tab has the same tints
   [hosts, answeredAt] = [answer, new Date()];
 }
