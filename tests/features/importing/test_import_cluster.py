@@ -143,7 +143,7 @@ def test_a_step_that_fails_undoes_all_others_and_a_repetition_completes(
     )
     before = held(first), first.plan()["plan"], first.machines()
 
-    done = run("import", tmp_path / "file", "--yes", "--timeout", "1")
+    done = run("import", tmp_path / "file", "--yes", "--timeout", "5")  # the good rows have this limit, too
 
     assert done.status == 1
     assert f"{tmp_path}/file:4: " in done.err

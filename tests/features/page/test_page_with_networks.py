@@ -151,9 +151,10 @@ def test_containers_in_a_block_of_podman_come_from_dns(hosts, networks, page):
 
 
 def test_a_daemon_without_the_feature_shows_no_networks(networks, page):
+    page.goto("about:blank")  # or the page that was loaded before can get the 404
     page.route("**/v1/networks", lambda route: route.fulfill(status=404))
-    with page.expect_response(lambda response: response.status == 404):
-        page.reload()
+    with page.expect_console_message(lambda message: "status of 404" in message.text):
+        page.goto(URL)
 
     expect(page.locator("#pools")).to_contain_text("staging")
     expect(page.locator("#networks")).to_be_hidden()
