@@ -137,7 +137,8 @@ def test_hosts_with_unusual_addresses_have_tunnels(tmp_path: Path, network: str,
     with tunnel_lab(tmp_path, 2) as lab:
         for host in lab.hosts:
             readdress(host, network.format(host.number))
-        found_ring(lab.hosts, "--tunnels", at=first)
+        found_ring(lab.hosts, at=first)
+        lab.hosts[0].cli("tunnels", "on")  # not before: alone, h1 can lease the address of h2 (docs/tunnels.md)
         containers = list(map(start_container, lab.hosts))
 
         await_tunnels(lab.hosts)
