@@ -329,6 +329,7 @@ def test_an_address_outside_the_ranges_leaves_the_figures_of_the_hosts(site, pag
 
 
 def test_a_block_is_one_lease_among_events_that_are_in_order(site, page):
+    expect(page.locator("#hosts tbody th")).to_have_count(3)
     wait_for_counts(page)
     page.route("**/v1/events*", lambda route: route.abort())  # so the log comes later than what the page sees
     send(site.hosts[0], "PUT", "/v1/plan", plan={"pool": PLAN["pool"] | {"early": {"cidr": "10.32.225.0/24"}}})
