@@ -69,7 +69,7 @@ release: $(VENV)/.installed-packages ## build all files of a release into dist/,
 # It installs uv without the constraints, as they may contradict pyproject.toml until they are written.
 constraints: | $(VENV)/bin/pip       ## write .ci/constraints.txt from pyproject.toml; UPGRADE=yes takes the newest versions
 	@$(PIP) uv
-	$(PY) -m uv pip compile --universal --no-header --no-annotate --quiet --all-extras --python-version 3.11 \
+	$(PY) -m uv pip compile --universal --no-header --no-annotate --quiet --all-extras \
 		$(if $(UPGRADE),--upgrade) --output-file $(CONSTRAINTS) pyproject.toml
 
 # Three workers a core, as many tests mostly wait.

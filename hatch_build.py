@@ -8,8 +8,6 @@ The CNI program is compiled into the wheel, or beside its source for an editable
 `ringipam cni install` says so. The wheel's platform tag is read from the program, as `CC` can be a cross compiler.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

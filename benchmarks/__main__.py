@@ -6,8 +6,6 @@ All contenders of a row are set up once. Then they run in short turns, round aft
 machine affects all of them equally. The tables show the median over the rounds and its quartiles.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

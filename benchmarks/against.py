@@ -6,8 +6,6 @@ It takes about 90 seconds. The load is that of the rows `callers` and `cni` of `
 Each ratio is computed for every round; the table shows the median and the quartiles.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import tempfile

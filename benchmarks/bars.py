@@ -1,7 +1,5 @@
 """Targets for the results. Each is a limit for one figure, or for the ratio of two contenders in the same rounds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from benchmarks.figures import Spread

@@ -6,8 +6,6 @@ containernetworking-plugins. With --churn, it starts and stops 10 containers per
 Usage: python -m benchmarks.cni [--samples N] [--churn] [--json FILE]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

@@ -5,8 +5,6 @@
 Prints microseconds and the ratio of the medians. Both are measured in turns, so that a busy disk affects them equally.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import sys

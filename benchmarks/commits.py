@@ -1,7 +1,5 @@
 """Provides the source of an earlier commit, to measure it beside the working tree."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Contenders: each does the same work in its own way, in short turns."""
 
-from __future__ import annotations
-
 import os
 import time
 from abc import ABC, abstractmethod

@@ -7,8 +7,6 @@ namespaces, so they need root: allocations with and without copies in turns, and
 copied to a new holder.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -6,8 +6,6 @@ Unlike times, the counts are equal on every machine with the same Python and the
 with those in docs/cost.json. The method is described in benchmarks/counting.py.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -11,8 +11,6 @@ Each figure is that of the median request, so work that only a few requests do i
 earlier commits have too, and its own instructions do not count.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os
@@ -20,14 +18,13 @@ import random
 import select
 import socket
 import sys
-import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Generator, Iterator
 from functools import partial
 from operator import getitem
 from pathlib import Path
-from types import CodeType, FrameType
+from types import CodeType
 from typing import Any, NoReturn
 
 RANGE = "240.0.0.0/12"
@@ -49,14 +46,12 @@ def stop_clocks() -> None:
 
 
 class Instructions:
-    """Counts the instructions of each request. Create it before any thread."""
+    """Counts the instructions of each request."""
 
     def __init__(self) -> None:
         self._counts: defaultdict[CodeType, int] = defaultdict(int)
         self._samples: defaultdict[str, list[dict[CodeType, int]]] = defaultdict(list)
         self._on = False
-        if sys.version_info < (3, 12):
-            threading.settrace(self._called)
 
     def begin(self) -> None:
         """A request begins."""
@@ -70,37 +65,17 @@ class Instructions:
     def _switch_on(self) -> None:
         self._on = True
         gc.disable()
-        if sys.version_info >= (3, 12):
-            tool, event = sys.monitoring.PROFILER_ID, sys.monitoring.events.INSTRUCTION
-            sys.monitoring.use_tool_id(tool, "cost")
-            sys.monitoring.register_callback(tool, event, self._instruction)
-            sys.monitoring.set_events(tool, event)
-        else:
-            frame: FrameType | None = sys._getframe()
-            while frame is not None:
-                frame.f_trace = self._called(frame, "call", None)
-                frame = frame.f_back
-            sys.settrace(self._called)
+        tool, event = sys.monitoring.PROFILER_ID, sys.monitoring.events.INSTRUCTION
+        sys.monitoring.use_tool_id(tool, "cost")
+        sys.monitoring.register_callback(tool, event, self._instruction)
+        sys.monitoring.set_events(tool, event)
 
     def _instruction(self, code: CodeType, offset: int) -> None:
         self._counts[code] += 1
 
-    def _called(self, frame: FrameType, event: str, argument: object) -> Any:
-        if not self._on or frame.f_code.co_filename == __file__:
-            return None
-        frame.f_trace_opcodes, frame.f_trace_lines = True, False
-        return self._traced
-
-    def _traced(self, frame: FrameType, event: str, argument: object) -> Any:
-        if event == "opcode":
-            self._counts[frame.f_code] += 1
-        return self._traced
-
     def report(self) -> NoReturn:
         """Print the median request of each kind by function, and end the process, which could not stop without time."""
-        sys.settrace(None)
-        if sys.version_info >= (3, 12):
-            sys.monitoring.set_events(sys.monitoring.PROFILER_ID, 0)
+        sys.monitoring.set_events(sys.monitoring.PROFILER_ID, 0)
         found = {
             verb: sorted(map(by_function, samples), key=Counter.total)[len(samples) // 2]
             for verb, samples in self._samples.items()

@@ -1,7 +1,5 @@
 """Starts real daemons on loopback, each with its own data directory, and ends them by their process id."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

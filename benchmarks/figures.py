@@ -1,7 +1,5 @@
 """Computes percentiles of single times, and medians and spreads over the rounds."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Each is created once, and copied for every contender that uses it.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import random
 import shutil

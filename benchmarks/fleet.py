@@ -16,8 +16,6 @@ With `--at-once`, the last hosts are started together, and only their join is me
 DNS, and each lease has a name of its own.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import json

@@ -1,7 +1,5 @@
 """The minimum times on this machine: a durable append to a file, and an exchange over a unix socket."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -7,8 +7,6 @@ which is the frame without its length of four bytes. All messages after the gree
 member lists are equal.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -9,8 +9,6 @@ with many. The two rings run side by side, and finally a newcomer joins each of 
 `--routes` says so, so that the figures are those of gossip.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -292,7 +290,7 @@ def stored_tokens(host: Host) -> int:
         with closing(sqlite3.connect(f"file:{host.data}/ringipam.db?mode=ro", uri=True)) as database:
             (count,) = database.execute("SELECT rows FROM sums WHERE name = 'tokens'").fetchone()
             return int(count)
-    except (sqlite3.Error, TypeError):  # the database does not exist yet
+    except sqlite3.Error, TypeError:  # the database does not exist yet
         return 0
 
 

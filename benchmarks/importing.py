@@ -5,8 +5,6 @@
 Another caller allocates and releases meanwhile; its longest wait shows whether the daemon stalls.
 """
 
-from __future__ import annotations
-
 import argparse
 import csv
 import json

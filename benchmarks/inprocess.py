@@ -3,8 +3,6 @@
 Its first message reports how long it took from opening the node to the end of the first allocation.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -7,8 +7,6 @@ It uses one thread, non-blocking sockets and epoll. It parses only the status an
 whether the transaction succeeded. Its requests differ only in the id.
 """
 
-from __future__ import annotations
-
 import base64
 import gc
 import select

@@ -5,8 +5,6 @@
 Needs root, as it runs real daemons in network namespaces. Allocations go on meanwhile, and are measured too.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """Chooses the next request of the callers. All APIs get the same requests."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from typing import NamedTuple

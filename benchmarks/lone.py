@@ -16,8 +16,6 @@ as long as in a loop. The contenders are the working tree, release 0.5, etcd's J
 * The daemons run on loopback, without routes and without container engines.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -5,8 +5,6 @@
 Prints medians in milliseconds. Both are measured in turns, each on a connection that stays open.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

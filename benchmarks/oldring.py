@@ -1,7 +1,5 @@
 """Creates the data directories of hosts that have long shared a ring with a given number of tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -10,8 +10,6 @@ that other processes seldom interrupt it. The figures are medians, and each rati
 "A join" is the CPU time with which the last host's rules are added, including that of iptables.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -8,8 +8,6 @@ starts a container a minute, which runs for 20 minutes. An earlier commit plays 
 other load slows both alike.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Draws small SVG files that are readable in black and white: latency and rate by callers and by leases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple

@@ -8,8 +8,6 @@ host owns. All this happens with `--routes off`, then with routes, and with `--a
 Only the second run has networks, as they need routes and release 0.5.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -8,8 +8,6 @@ time of a request is measured by the kernel while py-spy is not running. Needs `
 processes.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

@@ -3,8 +3,6 @@
 python -m benchmarks.pyclient SOCKET
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Formats the results as tables, as in docs/performance.md."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from benchmarks.bars import Verdict

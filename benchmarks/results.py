@@ -1,7 +1,5 @@
 """The results of a run: every figure of every round, saved as JSON."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

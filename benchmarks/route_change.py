@@ -7,8 +7,6 @@ from the rumour to the kernel: the core's join, its view of the routes, the tunn
 table. The firewall has no rule that depends on the ring. Each figure is that of the median change.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """The extent of a run: the standard set, a quick one, and a smoke test that only shows that everything runs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Runs a Serf agent on each host of a lab, with its default timing and with encryption. Needs Debian's `serf`."""
 
-from __future__ import annotations
-
 import base64
 import json
 import secrets

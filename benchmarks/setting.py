@@ -1,7 +1,5 @@
 """The environment of one row: starts what its contenders need, each in its own directory, and stops it at the end."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path

@@ -6,8 +6,6 @@ A process also pays once for its imports, which a new interpreter measures here.
 every machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

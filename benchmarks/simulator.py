@@ -1,7 +1,5 @@
 """Measures the speed of the simulator, and what its checkers cost, by running the same seeds with and without them."""
 
-from __future__ import annotations
-
 import argparse
 import cProfile
 import json

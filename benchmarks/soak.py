@@ -8,8 +8,6 @@ killed, so that its memory can be observed over the whole time.
 Usage: python -m benchmarks.soak [--minutes 60] [--iprange CIDR] [--seed 0] [--plot docs/img/soak.svg] [--samples FILE]
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json
@@ -107,7 +105,7 @@ class Station:
                 try:
                     await self.client.status()
                     return
-                except (DaemonUnreachableError, RingIpamError):
+                except DaemonUnreachableError, RingIpamError:
                     assert self.process is not None
                     if self.process.poll() is not None:
                         raise BrokenError(f"{self.host.name} exited {self.process.returncode}") from None

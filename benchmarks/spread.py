@@ -11,8 +11,6 @@ Up to 1,000 hosts, each host knows all members. In larger clusters a host knows 
 would need too much memory, and member lists are not compared.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -6,8 +6,6 @@ Needs root. Two hosts in network namespaces have two ranges: one is their own ne
 allocates in turns from both, and releases the addresses.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -7,8 +7,6 @@ also releases so many guests a second, each with a connection. In the end, it is
 each of these allocations waits for a sweep.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import socket

@@ -6,8 +6,6 @@ The daemon runs under systemd in a Debian root file system. A caller allocates a
 the longest time between two of its addresses. The rounds upgrade and downgrade in turn.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import tempfile

@@ -1,7 +1,5 @@
 """Callers that use the methods of the library. Each caller is a trio task."""
 
-from __future__ import annotations
-
 import time
 from typing import Any, Protocol
 

@@ -4,8 +4,6 @@ Parent and child exchange JSON objects, one per line, over the child's standard 
 one object without a request, when it is ready.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Builds wheels, the Debian package, the image, the Ansible collection or a whole release, and prints the paths."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """Builds the Ansible collection in packages/ansible."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -12,8 +12,6 @@ from dpkg's files. In /usr/lib/ringipam:
     pyvenv.cfg, bin/, lib/      the virtual environment, which has nothing but links to current.pth
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Builds the container image without an engine or a registry: a Debian root file system with the package installed."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

@@ -4,8 +4,6 @@ The machine has no way out of its own network. Its changes go to a directory on 
 machines can start from one.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

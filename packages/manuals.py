@@ -1,7 +1,5 @@
 """Generates man pages and shell completion from the parser of the command line."""
 
-from __future__ import annotations
-
 import argparse
 import gzip
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds all files of a release, and a file with their checksums."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shutil

@@ -4,8 +4,6 @@ At run time the methods are made on first use (ringipam/api/request.py), which e
 this, and a test fails if the files are outdated.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import keyword
@@ -35,9 +33,7 @@ RESULTS = f'''"""The dictionaries that the methods of the library return, for ty
 {GENERATED}
 """
 
-from typing import Any, Literal, NotRequired
-
-from typing_extensions import TypedDict  # before Python 3.12, pydantic refuses that of `typing`
+from typing import Any, Literal, NotRequired, TypedDict
 '''
 STUB = f"""# The methods of the library, and the arguments of `Config`. {GENERATED}
 

@@ -1,7 +1,5 @@
 """Makes a minimal Debian root file system with Python, from the archives that this machine's apt uses."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

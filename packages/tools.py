@@ -1,7 +1,5 @@
 """What all builds share: the project's names, and running other programs."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

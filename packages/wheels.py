@@ -1,7 +1,5 @@
 """Builds the wheel for one architecture, with the static CNI program inside."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import tempfile

@@ -19,8 +19,6 @@ As root, `host.connect_guest(lease, netns="web")` gives a network namespace that
 
 # All names are imported on first use, so that the command line starts quickly and the core imports nothing with I/O.
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The program `ringipam`, which `python -m ringipam` runs too."""
 
-from __future__ import annotations
-
 import gc
 import sys
 

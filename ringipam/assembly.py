@@ -4,8 +4,6 @@ The daemon (daemon.py) and a host in a program (embedded.py) both run this. So n
 process: signals, the garbage collector, limits, the log's format, standard output and the service manager.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from dataclasses import replace

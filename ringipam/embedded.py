@@ -4,8 +4,6 @@ The host runs the daemon's assembly in a thread of its own, so a blocked event l
 client on the host's socket. So its requests wait for the filter, and are counted and audited, like everybody else's.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import AsyncIterator, Iterator

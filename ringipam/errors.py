@@ -1,7 +1,5 @@
 """All errors that ringipam raises on purpose. The class tells whose fault it is."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 

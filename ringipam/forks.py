@@ -5,15 +5,13 @@ and the connections to other hosts open. So the child puts /dev/null over these 
 down or closes anything else, as that would hit the parent too.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import select
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 from weakref import WeakSet
 
 
@@ -26,15 +24,13 @@ class KnowsForks(Protocol):
         """Called in a forked child, before the descriptors are replaced."""
 
 
-D = TypeVar("D", bound=HasDescriptor)
-
 _hidden: WeakSet[HasDescriptor] = WeakSet()
 _hidden_numbers: set[int] = set()
 _kept: WeakSet[object] = WeakSet()
 _told: WeakSet[KnowsForks] = WeakSet()
 
 
-def hide_from_children(opened: D) -> D:
+def hide_from_children[D: HasDescriptor](opened: D) -> D:
     """Replace the descriptor of a socket or file in every forked child, as long as it is open."""
     _hidden.add(opened)
     return opened

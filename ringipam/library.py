@@ -1,7 +1,5 @@
 """`open_node`: a member of the ring in the process of a program. It hands out addresses, and does nothing else."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The log of ringipam. Its lines are also the events of a host, whatever a program has set up in `logging`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, MutableMapping
 from contextvars import ContextVar

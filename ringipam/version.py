@@ -1,7 +1,5 @@
 """The version of ringipam."""
 
-from __future__ import annotations
-
 
 def release() -> str:
     """Return the version of the installed package. That takes longer than most commands."""

@@ -1,7 +1,5 @@
 """A simulated cluster for users' own tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from math import inf

@@ -1,7 +1,5 @@
 """A host of a simulated cluster, as the two clients that users' code takes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -11,7 +9,6 @@ from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
 from ringipam.client.blocking import Client, each_event
 from ringipam.client.concurrent import AsyncClient
-from ringipam.client.guests import T
 from ringipam.errors import RequestError
 from sim.clients.daemon import SimulatedDaemon, SimulatedEvents, needs_real_host
 from sim.clients.guests import Guests
@@ -86,7 +83,7 @@ class _AsyncHost(SimulatedDaemon, AsyncClient):
     def _slept_ms(self) -> int:
         return 0  # its sleeps let no time pass
 
-    async def _blocking(self, function: Callable[[], T]) -> T:
+    async def _blocking[T](self, function: Callable[[], T]) -> T:
         await checkpoint()
         return function()
 

@@ -1,7 +1,5 @@
 """Puts a whole world together: a bare one, the orders of its operators, the standard checkers, and its features."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypedDict, Unpack

@@ -1,7 +1,5 @@
 """The simulator's commands: play a deployment, run one seed or many, and replay, shrink and show failing runs."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

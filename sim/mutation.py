@@ -4,8 +4,6 @@ An edit replaces a piece of a function's source, and the function gets the compi
 code again.
 """
 
-from __future__ import annotations
-
 import builtins
 import dis
 import inspect
@@ -112,7 +110,7 @@ def _compiled(function: FunctionType, edits: Sequence[Edit]) -> CodeType:
             where = f"{function.__code__.co_filename}:{function.__code__.co_firstlineno}"
             raise ValueError(f"{edit.old!r} does not stand once in {name} ({where}), which begins with {source[:80]!r}")
         source = source.replace(edit.old, edit.new)
-    module = compile(f"from __future__ import annotations\n{source}", f"<{name}, broken>", "exec")
+    module = compile(source, f"<{name}, broken>", "exec")
     codes = [code for code in module.co_consts if isinstance(code, CodeType) and code.co_name == function.__name__]
     if len(codes) != 1 or codes[0].co_freevars != function.__code__.co_freevars:
         raise ValueError(f"{name} cannot be edited: it is not a plain function")

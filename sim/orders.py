@@ -3,8 +3,6 @@
 They repeat each order until it is carried out.
 """
 
-from __future__ import annotations
-
 from types import UnionType
 
 from ringipam.api.cluster import AddRange, Leave, Rejoin, RemovePeers, Resolve

@@ -1,7 +1,5 @@
 """The input and the result of a run, as plain values that can be sent between processes."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Settings for all tests: hypothesis, the order of tests, and when tests are skipped."""
 
-from __future__ import annotations
-
 import gc
 import os
 import shutil

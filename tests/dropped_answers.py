@@ -4,8 +4,6 @@ Some calls return an error instead of raising it. A test must not drop such a re
 as an error is true too. The calls are known by their names, and a helper that passes on their result counts as well.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

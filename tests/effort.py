@@ -1,7 +1,5 @@
 """How much a test tries: a little in `make test`, all of it in `make test-long`."""
 
-from __future__ import annotations
-
 import os
 
 IS_LONG = bool(os.environ.get("RINGIPAM_LONG"))

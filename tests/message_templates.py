@@ -4,8 +4,6 @@ These are the log lines of level warning and above, the warnings in `status`, an
 itself. Errors of commands are left out, as they explain themselves.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

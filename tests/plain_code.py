@@ -3,8 +3,6 @@
 It finds only what a short check can. CONTRIBUTING.md, "Style", has the plain form of each kind.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

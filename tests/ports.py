@@ -1,7 +1,5 @@
 """Ports of loopback for servers that a test starts a moment later."""
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

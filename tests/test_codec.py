@@ -1,7 +1,5 @@
 """Every valid message is decoded to an equal one, also one of a newer peer."""
 
-from __future__ import annotations
-
 import ipaddress
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What is no valid message is rejected quickly with a PeerError."""
 
-from __future__ import annotations
-
 import ipaddress
 import tracemalloc
 from collections.abc import Sequence

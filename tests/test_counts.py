@@ -1,7 +1,5 @@
 """A count in a message has its right plural."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.model.counts import count_text

@@ -1,7 +1,5 @@
 """The check of `make lint` finds tests that could miss a refusal, and no others."""
 
-from __future__ import annotations
-
 import pytest
 from dropped_answers import DROPPED, NOT_IN_TIME, ONLY_TRUE, findings
 

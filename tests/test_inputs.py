@@ -1,7 +1,5 @@
 """Files, addresses and names as people save and type them (docs/cli.md)."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The daemon's log has the documented format, and repeated messages cannot fill the disk."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

@@ -1,7 +1,5 @@
 """What belongs to a feature has its name."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The fields of a lease, as users see them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from ipaddress import ip_address, ip_network
 

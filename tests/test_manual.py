@@ -3,8 +3,6 @@
 `make docs` checks the links between pages.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

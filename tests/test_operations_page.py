@@ -3,8 +3,6 @@
 For a new warning, copy the lines that this test prints into the right group, and write what to do.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """docs/safety.md stays short, and its index names every rule, with code and tests that exist."""
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import cache

@@ -1,7 +1,5 @@
 """The fixed versions of the tools agree with pyproject.toml, and the workflow for GitHub is valid."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

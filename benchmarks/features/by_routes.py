@@ -8,8 +8,6 @@ host without others allocates while its table has 10,000 routes. For comparison,
 a pause of the same length, as an idle machine is slower.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -8,8 +8,6 @@ Latency is that of a client with one open question, the rate that of one with 32
 while another process asks 2,000 times a second. With `--against`, the same happens afterwards with that commit.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

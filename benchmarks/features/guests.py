@@ -14,8 +14,6 @@ the number of other guests stays. On the first host, these have a port each. On 
 iptables, which saves minutes and only favours CNI.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

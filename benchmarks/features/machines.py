@@ -8,8 +8,6 @@ For comparison, users get addresses, which no server has to offer. An idle machi
 wait, so calls are also made in a row.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys
@@ -20,7 +18,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from statistics import quantiles
-from typing import TypeVar
 
 from benchmarks.results import machine
 
@@ -38,7 +35,6 @@ from ringipam.kernel.netlink import Netlink
 NETWORK, POOL = "10.41.0.0/16", "10.41.0.0/17"
 PLAN = f'[pool.metal]\ncidr = "{POOL}"\nannounce = ["dhcp"]\n'
 CALLERS = 16
-T = TypeVar("T")
 BAR_MS = 5.0
 """The target for the 95th percentile."""
 
@@ -84,7 +80,7 @@ def measure(hosts: int, machines: int, tries: int) -> Iterator[tuple[str, float,
         took_ms: dict[str, list[float]] = {}
         right = 0
 
-        def timed(who: str, allocate: Callable[[], T]) -> T:
+        def timed[T](who: str, allocate: Callable[[], T]) -> T:
             began_s = time.perf_counter()
             answer = allocate()
             took_ms.setdefault(who, []).append((time.perf_counter() - began_s) * 1000)

@@ -14,8 +14,6 @@ sends it. It takes turns with a packet on two further hosts that have a single n
 answered, so it meets all rules of the filter.
 """
 
-from __future__ import annotations
-
 import argparse
 import errno
 import json

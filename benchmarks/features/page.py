@@ -6,8 +6,6 @@ Needs root and chromium. Three real daemons have 10,000 leases. A large cluster 
 answers; `--hosts 0` leaves that out. $RINGIPAM_SCREENSHOTS names a directory for its picture.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -11,8 +11,6 @@ The pairs take turns, in an order that rotates, so that other work on the machin
 the median of the rounds. The ratio is the median of the rounds' ratios.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

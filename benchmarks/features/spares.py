@@ -7,8 +7,6 @@ another one stands by. A client on the same network has asked for that one befor
 still knows the MAC address of that machine. It begins to ask when the address stands by.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

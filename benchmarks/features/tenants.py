@@ -5,8 +5,6 @@
 One daemon has 1,000 shared tokens, 100 tenants, a token file and the audit log. The method is that of benchmarks.cost.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import select

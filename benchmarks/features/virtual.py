@@ -8,8 +8,6 @@ a request to each address every 10 ms. A client on each host finds out whether t
 first host happens to all addresses at once. Several such labs run at the same time.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

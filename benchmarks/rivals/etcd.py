@@ -4,8 +4,6 @@ This is the minimum for issuing something only once. The JSON gateway gets its l
 and gRPC from a client in Go (etcdload).
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """host-local, one of the CNI plugins. It starts a process per request, and has a file for each address in use."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 from pathlib import Path

@@ -6,8 +6,6 @@ exact behaviour is unclear, the stand-in does what costs less: its encoder is ms
 after a single BoltDB commit, which is two of the six calls.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

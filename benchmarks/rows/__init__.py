@@ -1,7 +1,5 @@
 """The rows of the benchmark. The contenders of a row are measured in turns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

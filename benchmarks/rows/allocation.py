@@ -1,7 +1,5 @@
 """Rows that allocate and release: by callers, by leases, by address family, in fragmented space, and by operation."""
 
-from __future__ import annotations
-
 from benchmarks.contender import Contender
 from benchmarks.filling import Filled, fragmented, fresh
 from benchmarks.floor import BareExchange, BareSync

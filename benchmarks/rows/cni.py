@@ -1,7 +1,5 @@
 """CNI plugins, called as a container runtime does: executed anew for each request."""
 
-from __future__ import annotations
-
 import time
 
 from benchmarks.cni import SUBNET, Plugin, host_local, launch, ringipam

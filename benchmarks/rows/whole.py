@@ -1,7 +1,5 @@
 """Rows about whole processes: the start until the first allocation, memory, and three hosts under steady load."""
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 from pathlib import Path

@@ -7,8 +7,6 @@ and a /48, and a start with as many leases. *donors*: the requests per granted b
 at the same time. *week*: the tokens of a ring over seven simulated days. Without a name, all three are measured.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Requests for space and their answers are counted once each, however many relays 
 counted separately. The usual checkers run too: no address is owned or leased twice, and every request is answered.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

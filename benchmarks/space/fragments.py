@@ -5,8 +5,6 @@ between them. The addresses above are free too. Each operation is a step of the 
 its CPU time is measured. Peers of all sizes exist at the same time and take turns.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import tempfile

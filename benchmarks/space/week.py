@@ -4,8 +4,6 @@ Hosts start containers by day, and fewer by night: some in small subnets that al
 other hosts own. Now and then a host is killed and restarted. The tokens of the ring are counted four times a day.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from statistics import mean
 from time import process_time

@@ -52,5 +52,5 @@ if __name__ == "__main__":
                 print({"start": platform.start, "stop": platform.stop}[action](*words), flush=True)
             except RingIpamError as error:
                 print(f"refused: {error}", flush=True)
-            except (KeyError, TypeError, ValueError):
+            except KeyError, TypeError, ValueError:
                 print(__doc__, flush=True)

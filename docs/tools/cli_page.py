@@ -3,8 +3,6 @@
 argparse has no public way to read a parser, so this uses its private names.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections import Counter

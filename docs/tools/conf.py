@@ -1,7 +1,5 @@
 """Sphinx's configuration for `make docs`. The source is the whole repository, so that links to the README work."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

@@ -1,11 +1,8 @@
 """Turns the OpenAPI document into the Markdown of the page "HTTP reference"."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any
-from unittest.mock import sentinel
 
 from ringipam import features
 from ringipam.api.request import OPERATIONS
@@ -28,8 +25,8 @@ LIMITS = {
 def document() -> Schema:
     """Return the document that a daemon serves. No route is called, so none needs a node."""
     features.modules("requests")
-    views = [v1.daemon_view(operation.kind, sentinel.show) for operation in OPERATIONS if operation.daemon]
-    api = Api(sentinel.node, release(), [service.route(sentinel.plugin), *views])
+    views = [v1.daemon_view(operation.kind, sentinel("show")) for operation in OPERATIONS if operation.daemon]
+    api = Api(sentinel("node"), release(), [service.route(sentinel("plugin")), *views])
     return openapi.document(api.routes, release())
 
 

@@ -1,7 +1,5 @@
 """Writes docs/examples/ringipam-daemonset.yaml from the Helm chart. It needs `helm`, but no cluster."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Turns the library's signatures and docstrings into the Markdown of the page "Python reference"."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

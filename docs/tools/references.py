@@ -3,8 +3,6 @@
 Usage: python docs/tools/references.py DIRECTORY
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

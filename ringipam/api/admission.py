@@ -3,8 +3,6 @@
 So real hosts (features/guests/host.py) and simulated hosts admit guests alike.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 

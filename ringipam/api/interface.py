@@ -3,8 +3,6 @@
 Most follow from their request (ringipam.api.request). Those that do more than send it are written out here.
 """
 
-from __future__ import annotations
-
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable, Mapping

@@ -6,8 +6,6 @@ Only the caller knows that a machine is off. These guards catch a list that is w
 removal itself is an ordinary one, which every remaining member must agree to (safety.md S24).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Annotated

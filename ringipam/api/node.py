@@ -1,7 +1,5 @@
 """A node as the users of the library see it. ringipam/node/node.py runs it, and adds what only a daemon needs."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Counts the addresses of each user, machine, class or host, and finds the one that was unused for longest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from glob import escape
 from typing import Any

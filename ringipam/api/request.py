@@ -17,13 +17,11 @@ order, but the timeout last. If users name other things than the struct has, the
 `from_outside`, whose parameters count instead of its fields.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, partial
 from inspect import Parameter, Signature, cleandoc, signature
-from typing import Annotated, Any, ClassVar, Generic, Literal, TypeVar, get_args, get_origin
+from typing import Annotated, Any, ClassVar, Literal, get_args, get_origin
 
 from msgspec import Meta, Struct, defstruct, to_builtins
 from msgspec.structs import replace
@@ -31,9 +29,6 @@ from msgspec.structs import replace
 from ringipam.api.typed import AsyncMethods, BlockingMethods
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.model import arguments
-
-A = TypeVar("A")
-K = TypeVar("K", bound="type[Verb]")
 
 Json = dict[str, Any]
 Permission = Literal["public", "read", "allocate", "admin"]
@@ -61,7 +56,7 @@ def about(text: str) -> Meta:
     return Meta(description=text)
 
 
-class Request(Struct, Generic[A], frozen=True, gc=False):
+class Request[A](Struct, frozen=True, gc=False):
     """A request that is answered with an `A`."""
 
     operation: ClassVar[Operation]
@@ -274,7 +269,7 @@ OPERATIONS: list[Operation] = []
 """Those of all modules that were imported."""
 
 
-def served(
+def served[K: type[Verb]](
     http: str,
     name: str,
     permission: Permission,

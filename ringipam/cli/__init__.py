@@ -1,7 +1,5 @@
 """The command line. `main` runs a command, and reports errors as one line and an exit status."""
 
-from __future__ import annotations
-
 import argparse
 import errno
 import os

@@ -1,7 +1,5 @@
 """The commands for stored data: backup, check, repair and history. The first three need no daemon."""
 
-from __future__ import annotations
-
 import sys
 from argparse import Namespace
 from datetime import UTC, datetime

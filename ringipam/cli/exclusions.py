@@ -1,7 +1,5 @@
 """Names the holders that were issued an address before a change of the plan kept it for devices."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Literal

@@ -3,8 +3,6 @@
 The command proposes the release, and never does it: the address may have a new holder by now (safety.md S22).
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from argparse import Namespace

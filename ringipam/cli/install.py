@@ -1,7 +1,5 @@
 """The commands `cni install`, `cni uninstall` and `unit`, which connect ringipam with runtimes and with systemd."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from pathlib import Path
 

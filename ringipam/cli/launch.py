@@ -1,7 +1,5 @@
 """The command `launch`, which runs the daemon. Its options are the fields of `Config`."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import sys

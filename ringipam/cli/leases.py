@@ -1,7 +1,5 @@
 """The commands allocate, claim, lookup, release, reconcile and list."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -1,7 +1,5 @@
 """The commands apply, export and usage, about the address plan that all hosts share."""
 
-from __future__ import annotations
-
 import sys
 import tomllib
 from argparse import Namespace

@@ -1,7 +1,5 @@
 """Tells an operator at once which silent members a command would wait for, and which of them may be dead."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the changes of a plan that an operator may not have meant. `apply` warns of them, and --yes still counts."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any

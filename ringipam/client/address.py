@@ -1,7 +1,5 @@
 """The address of a daemon, and the credentials to use there."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field
 from pathlib import Path

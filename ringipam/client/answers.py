@@ -1,7 +1,5 @@
 """Parses the daemon's answers, and checks whether an idle connection is still usable."""
 
-from __future__ import annotations
-
 import select
 
 from httptools import HttpParserError, HttpResponseParser

@@ -1,7 +1,5 @@
 """The blocking client. It keeps one connection open, and must not be used by several threads at once."""
 
-from __future__ import annotations
-
 import socket as sockets
 import time
 from collections.abc import Callable, Coroutine, Iterator
@@ -9,7 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import wraps
 from inspect import iscoroutinefunction
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
@@ -23,13 +21,12 @@ from ringipam.model.config import TIMEOUT_S
 if TYPE_CHECKING:
     from ringipam import results
 
-T = TypeVar("T")
 
 RECEIVE_SIZE = 64 * 1024
 CONNECT_S = 10.0
 
 
-def _finished(call: Coroutine[Any, Any, T]) -> T:
+def _finished[T](call: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine without an event loop. Over a blocking connection, it is never suspended."""
     try:
         call.send(None)

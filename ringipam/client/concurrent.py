@@ -1,7 +1,5 @@
 """The client for asyncio and trio. Calls may run concurrently, over a few connections that are kept open."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any
@@ -13,7 +11,7 @@ from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
 from ringipam.client.daemon import DaemonInterface
 from ringipam.client.events import Events
-from ringipam.client.guests import T, Wiring
+from ringipam.client.guests import Wiring
 from ringipam.kernel.threads import Call
 
 if TYPE_CHECKING:
@@ -75,7 +73,7 @@ class AsyncClient(DaemonInterface):
         async with self._slots:
             return await super().perform(kind, **arguments)
 
-    async def _blocking(self, function: Callable[[], T]) -> T:
+    async def _blocking[T](self, function: Callable[[], T]) -> T:
         """A worker of the event loop only waits, as the program may have moved it into another namespace."""
         with Call(function) as call:
             return await anyio.to_thread.run_sync(call.result)

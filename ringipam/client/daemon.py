@@ -1,7 +1,5 @@
 """The common part of both clients: encodes calls, decodes answers, and reuses or replaces connections."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

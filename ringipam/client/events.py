@@ -4,8 +4,6 @@ The daemon numbers its events from 1 and keeps the last 500. So a jump in the nu
 numbers begin anew, and the answer was to a question about the old ones: it is dropped, and all events are asked for.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -69,7 +67,7 @@ class Events:
         asked_s = self._now_s()
         try:
             found: EventsDict = await self._perform(ShowEvents, after=self._last if self._run else 0)
-        except (DaemonUnreachableError, NotReadyError):
+        except DaemonUnreachableError, NotReadyError:
             self._away_s = asked_s if self._away_s is None else self._away_s
             if not self._run or self._now_s() - self._away_s >= self._timeout_s:
                 raise

@@ -1,7 +1,5 @@
 """Checks the arguments of `connect_guest` and `disconnect_guest`, without the kernel."""
 
-from __future__ import annotations
-
 import pwd
 import re
 from collections.abc import Mapping
@@ -51,7 +49,7 @@ def _user_id(owner: object) -> int:
     if isinstance(owner, str):
         try:
             return pwd.getpwnam(owner).pw_uid
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             raise RequestError(f"owner is a user's name or number, and there is no user {owner[:40]!r}") from None
     number = as_integer("owner", owner)
     if not 0 <= number <= USER_MAX:

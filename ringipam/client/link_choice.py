@@ -3,10 +3,8 @@
 It learns what the host has from a `Surroundings`, which is the kernel (wiring.py) or a simulated host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ringipam.api.guest import AdmittedReport
 from ringipam.client.guest_arguments import Monitor, Place
@@ -31,10 +29,7 @@ class Link(Protocol):
     def tap(self) -> Tap | None: ...
 
 
-L = TypeVar("L", bound=Link)
-
-
-class Surroundings(Protocol[L]):
+class Surroundings[L: Link](Protocol):
     """What the host has, as one call for one guest sees it."""
 
     def looks(self, seconds: float) -> Iterator[None]:
@@ -54,7 +49,9 @@ class Surroundings(Protocol[L]):
     def is_of_a_program(self, port: Port) -> bool: ...
 
 
-def choose_link(around: Surroundings[L], leases: Sequence[Lease], place: Place, ports: Ports | None) -> L | None:
+def choose_link[L: Link](
+    around: Surroundings[L], leases: Sequence[Lease], place: Place, ports: Ports | None
+) -> L | None:
     """Return the link that an earlier call has made for this guest, or None for a new one. Raises RequestError."""
     link = _existing_link(around, leases)
     if place.namespace is not None:
@@ -82,7 +79,7 @@ def families_of(leases: Sequence[Lease]) -> list[int]:
     return list(dict.fromkeys(lease.address.version for lease in leases))
 
 
-def _existing_link(around: Surroundings[L], leases: Sequence[Lease]) -> L | None:
+def _existing_link[L: Link](around: Surroundings[L], leases: Sequence[Lease]) -> L | None:
     found: dict[str, L] = {}
     foreign: dict[str, L] = {}
     for _ in around.looks(VANISH_S):
@@ -104,7 +101,7 @@ def _existing_link(around: Surroundings[L], leases: Sequence[Lease]) -> L | None
     return next(iter(existing.values()), None)
 
 
-def _check_subnets(around: Surroundings[L], leases: Sequence[Lease], link: L | None) -> None:
+def _check_subnets[L: Link](around: Surroundings[L], leases: Sequence[Lease], link: L | None) -> None:
     """A second interface in one subnet would answer through the first, where the host drops its packets as forged."""
     for lease in leases:
         if around.has_other_way(lease, link):
@@ -124,7 +121,7 @@ def _check_fits(name: str, tap: Tap, monitor: Monitor) -> None:
         raise InUseError(f"the tap {name} was made for {made_for}: to change queues=, first call disconnect_guest")
 
 
-def _check_free(around: Surroundings[L], ports: Ports, link: L | None) -> None:
+def _check_free[L: Link](around: Surroundings[L], ports: Ports, link: L | None) -> None:
     """Raises InUseError if a program, or another link than this one, has one of the ports."""
     refusal = None
     for _ in around.looks(PORT_FREED_S):
@@ -136,7 +133,7 @@ def _check_free(around: Surroundings[L], ports: Ports, link: L | None) -> None:
         raise refusal
 
 
-def _refusal(around: Surroundings[L], port: Port, link: L | None) -> InUseError | None:
+def _refusal[L: Link](around: Surroundings[L], port: Port, link: L | None) -> InUseError | None:
     if claimant := around.claimant(port):
         return None if link and link.name == claimant else port_is_published(port, claimant)
     if around.is_of_a_program(port):

@@ -1,7 +1,5 @@
 """Gives the link of a guest its published ports, in the caller's process. The host's program makes the rules."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Asks a daemon which MTU its containers need."""
 
-from __future__ import annotations
-
 from ringipam.client.blocking import Client
 
 

@@ -1,11 +1,9 @@
 """What a step of the core produces: changes for the disk, messages, answers and log lines."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 from ringipam.api.request import Answer
 from ringipam.core.durable import UNCOUNTED, Change, DropMeta, PutMeta
@@ -15,8 +13,6 @@ from ringipam.core.ring.quarantine import Rows
 from ringipam.core.unwired import never, no_text
 from ringipam.core.wire.fields import Body
 from ringipam.model.address import Range
-
-T = TypeVar("T")
 
 CORRECTION_MS = 1_000
 """The smallest change of the clock that counts as a correction. Smaller differences are drift."""
@@ -73,7 +69,7 @@ class Effects:
     def change(self, change: Change) -> None:
         self._changes.append(change)
 
-    def put(self, key: Key[T], value: T) -> None:
+    def put[T](self, key: Key[T], value: T) -> None:
         self._changes.append(PutMeta(key.name, key.encoding.write(value)))
 
     def drop(self, key: Key[Any]) -> None:

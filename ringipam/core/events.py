@@ -1,7 +1,5 @@
 """Events, which go into a peer, and effects, which come out of it."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from ringipam.api.request import Answer, Verb

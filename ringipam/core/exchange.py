@@ -7,11 +7,9 @@ mistaken for the answer to a later question. An old disk or a clone repeats numb
 send it again. Only the peers that were asked may answer, and only a peer's first answer counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
@@ -26,10 +24,7 @@ class Numbered(Protocol):
     def number(self) -> int: ...
 
 
-A = TypeVar("A", bound=Numbered)
-
-
-class Exchange(Generic[A]):
+class Exchange[A: Numbered]:
     def __init__(
         self,
         number: int,
@@ -49,7 +44,7 @@ class Exchange(Generic[A]):
         self.answers: dict[str, A] = {}
 
 
-class Exchanges(Generic[A]):
+class Exchanges[A: Numbered]:
     """The open questions of one kind. `answered` is the handler of their answers."""
 
     def __init__(self, state: State, *, repeats: bool = True) -> None:

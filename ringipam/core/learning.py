@@ -4,8 +4,6 @@ A host learns the ring for a moment after each start, and after the ring has for
 then, and should not have to repeat them. The wait is only a courtesy: each handler still refuses what it cannot do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -8,8 +8,6 @@ that it does not depend on (core/passing.py). A grant or an answer with a lease 
 The runtime and the simulator both use the outbox.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from itertools import dropwhile

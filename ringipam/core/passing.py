@@ -24,8 +24,6 @@ rollback (S12). The receiver also concludes that it has heard all objections of 
 waits, and a copy without a position passes. The copy only shows that the host is alive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace

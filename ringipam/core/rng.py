@@ -1,11 +1,6 @@
 """Random numbers from a given seed, the same on every version of Python."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _MASK = (1 << 64) - 1
 _GAMMA = 0x9E3779B97F4A7C15
@@ -44,10 +39,10 @@ class Rng:
     def chance(self, per_mille: int) -> bool:
         return self.below(1000) < per_mille
 
-    def pick(self, choices: Sequence[T]) -> T:
+    def pick[T](self, choices: Sequence[T]) -> T:
         return choices[self.below(len(choices))]
 
-    def shuffled(self, items: Sequence[T]) -> list[T]:
+    def shuffled[T](self, items: Sequence[T]) -> list[T]:
         """A copy in random order (Fisher and Yates)."""
         out = list(items)
         for i in range(len(out) - 1, 0, -1):
@@ -55,7 +50,7 @@ class Rng:
             out[i], out[j] = out[j], out[i]
         return out
 
-    def drawn(self, items: Sequence[T]) -> Iterator[T]:
+    def drawn[T](self, items: Sequence[T]) -> Iterator[T]:
         """Like `shuffled`, but lazy, for callers that need only a few items."""
         left = list(items)
         while left:

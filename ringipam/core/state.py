@@ -5,8 +5,6 @@ table, `holders` says who has an address, and `gateways` keeps track of gateways
 data is current, and `former` knows the host's former peers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from ringipam.core.conflicts.displaced import DisplacedLeases

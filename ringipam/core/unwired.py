@@ -1,7 +1,5 @@
 """The defaults of callbacks, until wiring.py or a feature assigns them. Without the feature, its default stays."""
 
-from __future__ import annotations
-
 
 def do_nothing() -> None:
     pass

@@ -1,11 +1,8 @@
 """Answers `status`, `ring`, `peers` and `conflicts`, with the JSON of docs/http-reference.md."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from shlex import quote
-from typing import TypeVar
 
 from msgspec import UNSET
 
@@ -67,8 +64,6 @@ from ringipam.model.lease import (
 )
 from ringipam.model.names import names_text
 from ringipam.model.times import SILENT_S
-
-S = TypeVar("S", bound=ShareReport)
 
 PEER_STATES: dict[Health | Standing, PeerState] = {
     Health.ALIVE: "alive",
@@ -193,7 +188,7 @@ class Views(Part):
         owned = self.possession.ring.owners(*cidr.range).get(member.peer, 0)
         return ShareReport(str(cidr), owned, self._usage.free_at(member, cidr))
 
-    def _of_default(self, shares: list[S]) -> list[S]:
+    def _of_default[S: ShareReport](self, shares: list[S]) -> list[S]:
         """Sums count the default ranges only, as an IPv6 range would hide a full IPv4 range."""
         return [share for cidr, share in zip(self.ranges.all, shares, strict=True) if self._is_default(cidr)]
 

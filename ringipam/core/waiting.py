@@ -1,19 +1,14 @@
 """Keeps users' requests that are answered later. Each request gets one answer, in time, unless its caller goes away."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, TypeVar
 
 from ringipam.api.request import Answer
 from ringipam.core.state import State
 from ringipam.core.timers import Timer
 
-T = TypeVar("T")
 
-
-class Waiting(Generic[T]):
+class Waiting[T]:
     """`too_late` returns the answer to a request whose time is over. `ended` cleans up after any request."""
 
     def __init__(

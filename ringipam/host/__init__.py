@@ -8,8 +8,6 @@ API, and leaves them in the reverse order. A feature runs its tasks with `upkeep
 It may also define `for_this_host(config)`, which returns the configuration with what the feature decides at a start.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial

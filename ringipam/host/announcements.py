@@ -1,7 +1,5 @@
 """Tells neighbours of the addresses that this host has taken over, and again whenever they could have missed it."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress

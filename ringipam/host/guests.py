@@ -1,7 +1,5 @@
 """What this host knows of the network of a guest: its own DNS server, and the MTU."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The daemon's log on standard error: the formats of a line, and a rate limit for each kind of line."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os
@@ -149,7 +147,7 @@ def is_systemd_journal(stream: TextIO) -> bool:
     """Return whether `stream` leads to systemd's journal, according to $JOURNAL_STREAM (systemd.exec(5))."""
     try:
         status = os.fstat(stream.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 

@@ -1,7 +1,5 @@
 """A lock for each container: requests about the same container wait for each other, others do not."""
 
-from __future__ import annotations
-
 from weakref import WeakValueDictionary
 
 import trio

@@ -1,7 +1,5 @@
 """Looks into the kernel for the guests of users and machines, which move between hosts (core/lasting/moves.py)."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -4,8 +4,6 @@ The files are looked at for each `status`, so the warning is there right after a
 They are read only if they have changed, or had a problem. Nothing is applied: only SIGHUP does that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path

@@ -7,8 +7,6 @@ Each daemon that takes addresses binds an abstract Unix socket. That belongs to 
 process. Any user can bind such a name. That only keeps leftovers, whose addresses are then issued to nobody.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
 from contextlib import suppress

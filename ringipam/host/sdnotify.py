@@ -1,7 +1,5 @@
 """Talks to the service manager: the state of the daemon (sd_notify(3)), and sockets that outlast a restart."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Finds out for the core who else uses addresses near this host, and which addresses this host needs itself."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

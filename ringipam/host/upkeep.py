@@ -1,11 +1,9 @@
 """What the tasks have in common that ask the core, and then change the kernel."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import TypeVar, cast
+from typing import cast
 
 import trio
 
@@ -16,8 +14,6 @@ from ringipam.kernel.netlink import Changes
 from ringipam.log import get_logger
 from ringipam.model.plan import Plan
 from ringipam.server.routes import Asker
-
-A = TypeVar("A")
 
 logger = get_logger()
 
@@ -70,7 +66,7 @@ class Problems(dict[str, str]):
                 logger.warning("%s", problem)
 
 
-async def answer_to(asker: Asker, verb: Request[A]) -> A:
+async def answer_to[A](asker: Asker, verb: Request[A]) -> A:
     """Return the answer to a request, with its type."""
     return cast("A", await asker.ask(verb))
 

@@ -1,7 +1,5 @@
 """The addresses on the interfaces of this host."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

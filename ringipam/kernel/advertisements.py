@@ -5,8 +5,6 @@ it has learned from router advertisements, and ignores further ones, unless `acc
 NetworkManager and systemd-networkd read advertisements themselves and set `accept_ra` to 0, so their routes stay.
 """
 
-from __future__ import annotations
-
 import shlex
 import socket
 from contextlib import suppress

@@ -4,8 +4,6 @@ IPv4 does so by ARP (RFC 5227), IPv6 by neighbour advertisements (RFC 4861, 7.2.
 namespace of the thread that calls, and needs the right to open packet sockets (CAP_NET_RAW).
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import socket

@@ -3,8 +3,6 @@
 It reads the listings of both iptables and nft, and does no I/O. A rule that it does not understand may close the port.
 """
 
-from __future__ import annotations
-
 import re
 from ipaddress import ip_network
 

@@ -1,7 +1,5 @@
 """Filters for sockets, so that the kernel drops what would only wake the daemon."""
 
-from __future__ import annotations
-
 import ctypes
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Reads the subnets of this host's bridges, and which containers are on several bridges."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple
 

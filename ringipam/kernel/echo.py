@@ -1,7 +1,5 @@
 """Tests whether packets go from an address of this host to another one and back."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

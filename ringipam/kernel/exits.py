@@ -4,8 +4,6 @@ Both can be veths or bridges. An *exit* has a default route in any table, or a g
 one, or leads to another host, or is a bridge with a card.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import NamedTuple

@@ -4,8 +4,6 @@ It follows a new TCP connection from any container to any other, in both directi
 closes them on purpose, and is not reported. Neither is a rule behind one that may let the traffic pass, as by a set.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

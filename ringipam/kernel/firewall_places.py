@@ -9,8 +9,6 @@ A default can be at the end of a called chain, behind further rules. Then we als
 everything, and that somebody has put in front of ours, is meant for our packets too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 

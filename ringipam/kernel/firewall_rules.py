@@ -3,8 +3,6 @@
 It understands the tests that firewalls commonly have. Any other test gets the field `OPAQUE`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum, auto

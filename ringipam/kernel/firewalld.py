@@ -1,7 +1,5 @@
 """The commands with which an operator lets the cluster's containers through firewalld."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from ringipam.model.address import Cidr

@@ -4,8 +4,6 @@ The kernel watches files, and not paths. So each directory and symbolic link on 
 name is missing, its directory reports new names. A mount can hide any path, and /proc reports those.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os
@@ -72,7 +70,7 @@ class Inotify:
                 if os.path.lexists(step):
                     raise  # it has come before the watch
                 return
-            except (PermissionError, NotADirectoryError):
+            except PermissionError, NotADirectoryError:
                 return
             try:
                 self._watch(step, _events_of(mode, with_content=with_content and not names))

@@ -1,7 +1,5 @@
 """Network namespaces, as `ip netns` keeps them, and functions that run in them."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os
@@ -15,7 +13,7 @@ from pathlib import Path
 from ringipam.forks import hide_from_children
 from ringipam.kernel.netlink import Netlink, ignoring
 from ringipam.kernel.shortage import process_directories
-from ringipam.kernel.threads import T, in_thread
+from ringipam.kernel.threads import in_thread
 from ringipam.model.guests import NAMESPACES
 
 NAMED = NAMESPACES
@@ -27,7 +25,7 @@ MNT_DETACH = 0x2
 NO_ID = 0xFFFFFFFF
 
 
-def inside(namespace: str | Path, function: Callable[[], T]) -> T:
+def inside[T](namespace: str | Path, function: Callable[[], T]) -> T:
     """Call `function` in a thread that has entered a namespace, given by name or path. Raises OSError.
 
     Sockets that it opens and processes that it starts stay there.
@@ -42,7 +40,7 @@ def inside(namespace: str | Path, function: Callable[[], T]) -> T:
     return in_thread(call)
 
 
-def inside_opened(descriptor: int, function: Callable[[], T]) -> T:
+def inside_opened[T](descriptor: int, function: Callable[[], T]) -> T:
     """Like `inside`, for the namespace with this descriptor, and without pyroute2."""
 
     def call() -> T:

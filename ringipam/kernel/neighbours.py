@@ -1,7 +1,5 @@
 """The hosts that this one has spoken with on its networks, from the kernel's tables for ARP and NDP."""
 
-from __future__ import annotations
-
 import socket
 import struct
 

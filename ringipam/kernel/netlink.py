@@ -6,8 +6,6 @@ looks for the namespace of a container (namespaces.py). pyroute2 is many times s
 shows.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """What the firewalls of a host are to let pass. `firewall.py` says it to iptables, and `nftables.py` to nftables."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Sends many pings at once, of chosen sizes and hop limits, and collects what comes back for each."""
 
-from __future__ import annotations
-
 import os
 import select
 import socket

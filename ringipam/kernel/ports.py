@@ -7,8 +7,6 @@
 So a port has one guest, and ends with the link. Each function raises OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ A host can run inside a user's program. If that program ignores SIGCHLD, or reap
 is lost, and `subprocess` reports success. So our child is a shell, which starts the program and prints its status.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The routes of the kernel's main table."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

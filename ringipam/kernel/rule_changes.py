@@ -5,8 +5,6 @@ would run `nft` or `iptables` for nothing. The kernel's messages name the socket
 write elements have numbers of their own kind.
 """
 
-from __future__ import annotations
-
 import errno
 import secrets
 import socket

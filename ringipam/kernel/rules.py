@@ -1,7 +1,5 @@
 """The rules of policy routing, which choose the table for a packet: see ip-rule(8)."""
 
-from __future__ import annotations
-
 import struct
 from typing import NamedTuple
 

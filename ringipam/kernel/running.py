@@ -1,7 +1,5 @@
 """A program that runs beside the event loop. As in programs.py, a shell starts it and prints its status."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@
 a millisecond. The kernel's messages tell whether another program has touched the table, so it is never listed again.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

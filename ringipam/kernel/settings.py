@@ -3,8 +3,6 @@
 Each function returns the first of them as `sysctl` writes it, or "".
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from contextlib import suppress
 

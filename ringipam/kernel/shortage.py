@@ -4,8 +4,6 @@ A process that has ended uses no address. One whose files cannot be opened just 
 of addresses skips only the first kind of error, and its caller changes nothing after the second.
 """
 
-from __future__ import annotations
-
 import errno
 import resource
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Taps for virtual machines. Only the ioctls of /dev/net/tun can make one (linux/if_tun.h)."""
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import struct

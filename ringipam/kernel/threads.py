@@ -3,16 +3,11 @@
 The executors of `concurrent.futures` would not do: they refuse all work once the program's main thread has returned.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class Call(Generic[T]):
+class Call[T]:
     """Starts the thread at once. The end of a `with` block waits for it, also if the block is interrupted."""
 
     _value: T
@@ -45,7 +40,7 @@ class Call(Generic[T]):
         return self._value
 
 
-def in_thread(function: Callable[[], T]) -> T:
+def in_thread[T](function: Callable[[], T]) -> T:
     """Call `function` in a thread of its own, which ends after it."""
     with Call(function) as call:
         return call.result()

@@ -1,7 +1,5 @@
 """Follows a packet through a table of nftables that we cannot change, to see whether the operator has opened it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The private key exists only in the interface. Every function blocks, and raises OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -5,22 +5,16 @@ Work in that thread would see the guest's interfaces, and write the host's filte
 namespace uses `in_worker`, and never `trio.to_thread` or trio's processes, which start from a worker thread.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar, TypeVarTuple
 
 import trio
 
 from ringipam.kernel.threads import Call
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
-
-async def in_worker(function: Callable[[*Ts], T], /, *arguments: *Ts, abandon_on_cancel: bool = False) -> T:
+async def in_worker[*Ts, T](function: Callable[[*Ts], T], /, *arguments: *Ts, abandon_on_cancel: bool = False) -> T:
     """Like `trio.to_thread.run_sync`. The sockets and programs of `function` are in the caller's namespace."""
     ours = _namespace()
 

@@ -5,8 +5,6 @@ families. Addresses are converted to text only for users and other programs, IPv
 half-open, `[start, end)`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What is kept apart by default: Docker networks of different names, and tenants (docs/docker.md, docs/tenants.md)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

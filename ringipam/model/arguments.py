@@ -1,7 +1,5 @@
 """Turns what a Python program passes into plain values. Each function raises ArgumentTypeError for a wrong type."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The states of a range that the cluster is leaving. The shared document `range/CIDR` has the state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final, Literal

@@ -1,7 +1,5 @@
 """The configuration of a node. It is checked as a whole before anything is opened."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Puts a number and its noun together for a message."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

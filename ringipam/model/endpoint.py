@@ -1,7 +1,5 @@
 """What a container engine knows of one address of a container."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -3,8 +3,6 @@
 The checks of a configuration are written once, with the flags of `ringipam launch`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager

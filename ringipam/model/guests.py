@@ -1,7 +1,5 @@
 """The names, limits and ports of the links of guests. Real and simulated hosts have the same ones."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple

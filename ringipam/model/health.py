@@ -4,8 +4,6 @@ All hosts share the document, so it only commands. What a name runs is in each h
 otherwise every member could run programs on all others.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 from urllib.parse import urlsplit
 

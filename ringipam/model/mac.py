@@ -1,7 +1,5 @@
 """MAC addresses, as people and programs write them."""
 
-from __future__ import annotations
-
 import re
 
 from ringipam.errors import RequestError

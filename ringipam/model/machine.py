@@ -1,7 +1,5 @@
 """What all hosts know of a machine that gets its addresses from the cluster."""
 
-from __future__ import annotations
-
 from json import dumps
 
 from msgspec import DecodeError, Struct, json, to_builtins
@@ -36,7 +34,7 @@ def read_subnets(content: str) -> tuple[Cidr, ...]:
     """Return the subnets that a host serves, from its document."""
     try:
         return tuple(map(parse_cidr, json.decode(content, type=tuple[str, ...])))
-    except (DecodeError, RequestError):
+    except DecodeError, RequestError:
         return ()
 
 

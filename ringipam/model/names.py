@@ -1,7 +1,5 @@
 """Checks the names of hosts, pools and tags, and finds the host that somebody means."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

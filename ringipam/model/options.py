@@ -1,7 +1,5 @@
 """Says which options of `Config` ask for more than addresses, so that the library can warn if it ignores them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ringipam.model.config import Config

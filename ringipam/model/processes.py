@@ -1,7 +1,5 @@
 """Recognises a command that looks for a process, which fails under the service of ringipam, and says what helps."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

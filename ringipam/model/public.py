@@ -4,8 +4,6 @@ Every lease is a `ringipam.model.lease.Lease`, which adds the helpers of the cor
 with the class here, so that editors offer only what programs need.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping
 from datetime import datetime

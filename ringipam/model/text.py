@@ -3,8 +3,6 @@
 The locale plays no part, so a file means the same on every host.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys
@@ -112,6 +110,6 @@ def place_in_toml(text: str, name: str, keys: Sequence[str]) -> str:
         for key in keys[:-1]:
             table = table[key]
         number = next(key.removeprefix(f"{keys[-1]}--") for key in table if key.startswith(f"{keys[-1]}--"))
-    except (ValueError, LookupError, TypeError, StopIteration):
+    except ValueError, LookupError, TypeError, StopIteration:
         return name
     return f"{name}, line {number}"

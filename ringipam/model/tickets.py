@@ -5,8 +5,6 @@ Routing daemons carry both to all hosts. They pass on only one route to the same
 are equal. So each host sees all tickets, and all decide alike (core/holders/kinds/routed.py).
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import NamedTuple
 

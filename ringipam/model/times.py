@@ -1,7 +1,5 @@
 """Times and durations as text."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from functools import lru_cache
 

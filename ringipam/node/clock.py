@@ -1,7 +1,5 @@
 """The clock of a peer: the wall clock at the start, and the time that has passed since."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The credentials that this node uses with other hosts, and warnings about them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,11 +1,8 @@
 """Makes the store and its writer thread available to trio."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import TypeVar
 
 import trio
 
@@ -21,8 +18,6 @@ from ringipam.node.store.earlier import check_second
 from ringipam.node.store.store import Store
 from ringipam.node.store.writer import Writer, result_of
 from ringipam.node.watches import Watch
-
-T = TypeVar("T")
 
 
 @asynccontextmanager
@@ -109,7 +104,7 @@ class Disk:
         self._store.commit((PutMeta(keys.PEER.name, stored.meta[keys.PEER.name]),))
         return stored
 
-    async def _run(self, work: Callable[[], T]) -> T:
+    async def _run[T](self, work: Callable[[], T]) -> T:
         """Run `work` in the writer's thread. This cannot be cancelled, as disk operations cannot be undone."""
         task = trio.lowlevel.current_task()
         results: list[T | StoreError] = []

@@ -4,8 +4,6 @@
 of a daemon at rest. Here, reading takes one turn, and writing none unless the socket is full.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 

@@ -5,8 +5,6 @@ while the kernel cannot watch a path, the files are compared every `POLL_S`. The
 network file system does not report what other machines change.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager

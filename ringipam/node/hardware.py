@@ -1,7 +1,5 @@
 """Reads the MAC addresses by which a machine differs from its clones."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

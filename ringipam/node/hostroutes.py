@@ -1,7 +1,5 @@
 """Finds routes of this host that overlap the cluster's ranges, as addresses there may be in use."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import cache

@@ -1,7 +1,5 @@
 """One connection to a peer: reads and writes frames, and reports why it ended."""
 
-from __future__ import annotations
-
 import math
 import ssl
 from collections.abc import Callable

@@ -5,8 +5,6 @@ every release, and the rules here do not follow those for other text: nothing is
 is read as that. This includes a byte order mark, and the zero bytes of UTF-16 that has only ASCII and no mark.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 from contextlib import suppress

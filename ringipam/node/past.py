@@ -3,8 +3,6 @@
 The files are not part of the database, so that a release does not wait for them. A crash can lose the last second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime

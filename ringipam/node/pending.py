@@ -4,8 +4,6 @@ The limits apply to each source, so that one source cannot keep others out. A so
 as an IPv6 host can use any address of its /64.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Rate limits for traffic and log lines that other hosts cause."""
 
-from __future__ import annotations
-
 import logging
 
 import trio

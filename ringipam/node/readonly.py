@@ -1,7 +1,5 @@
 """A read-only view of the last durable state, for the time in which the disk fails."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import trio

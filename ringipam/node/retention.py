@@ -4,8 +4,6 @@ The ended leases (past.py) and the audit log follow this rule, each in a directo
 after each start, each day, and when its file is large. Before that, it calls `delete_old`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 from pathlib import Path

@@ -1,16 +1,11 @@
 """Reloads files when they change, so that credentials can be replaced without a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from ringipam.errors import RingIpamError
 from ringipam.log import get_logger
 from ringipam.node.environment import InThread
-
-T = TypeVar("T")
 
 CHECK_INTERVAL_S = 2.0
 """How often the files are checked after a change. A change is loaded once two checks in a row see the same files."""
@@ -18,7 +13,7 @@ CHECK_INTERVAL_S = 2.0
 logger = get_logger()
 
 
-class ReloadedFiles(Generic[T]):
+class ReloadedFiles[T]:
     """A value made from files, and made again when they change. If that fails, the previous value stays in use."""
 
     def __init__(self, what: str, files: Sequence[Path], make: Callable[[bool], T]) -> None:

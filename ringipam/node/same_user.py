@@ -3,8 +3,6 @@
 Both ends check, as any user can also listen on the port of a peer that is down.
 """
 
-from __future__ import annotations
-
 import trio
 
 from ringipam.errors import PeerError

@@ -1,7 +1,5 @@
 """Notes how long commits take, so that `status`, the metrics and the log can name a slow disk."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

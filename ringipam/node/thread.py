@@ -6,15 +6,12 @@ The block of the program ends only when the thread has closed everything, also i
 child has no such thread, so nothing there waits for it.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, wait
 from contextlib import AbstractAsyncContextManager, suppress
-from typing import Generic, TypeVar
 
 import trio
 
@@ -22,9 +19,6 @@ from ringipam.errors import NotReadyError, first_error
 from ringipam.forks import keep_in_children
 from ringipam.log import Recorder, recorder
 from ringipam.node.node import FORKED, SHUTTING_DOWN, logger
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 EXIT_S = 10.0
 """How long the end of a program that has not left its block waits for the thread."""
@@ -38,7 +32,7 @@ def is_under_trio() -> bool:
     return True
 
 
-async def result_of(future: Future[R], cancel: Callable[[], None] = lambda: None) -> R:
+async def result_of[R](future: Future[R], cancel: Callable[[], None] = lambda: None) -> R:
     """Wait until the other thread has finished. A cancellation is raised only then. Under asyncio it calls `cancel`."""
     if is_under_trio():
         with trio.CancelScope(shield=True):
@@ -60,7 +54,7 @@ async def result_of(future: Future[R], cancel: Callable[[], None] = lambda: None
     return waited.result()
 
 
-class TrioThread(threading.Thread, Generic[T]):
+class TrioThread[T](threading.Thread):
     def __init__(self, context: AbstractAsyncContextManager[T], what: str, record: Recorder | None = None) -> None:
         """`what` names the open thing in messages. `record` gets the lines that the thread logs."""
         super().__init__(name="ringipam", daemon=True)
@@ -138,7 +132,7 @@ class TrioThread(threading.Thread, Generic[T]):
                 return True
         return False
 
-    async def call(self, function: Callable[[], Awaitable[R]]) -> R:
+    async def call[R](self, function: Callable[[], Awaitable[R]]) -> R:
         """Run a coroutine in the thread, for asyncio. Even if it is cancelled, it returns only once that has ended."""
         if self.is_forked:
             raise NotReadyError(FORKED)

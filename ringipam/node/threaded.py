@@ -5,8 +5,6 @@ the node has either dropped the request or stored its result. The block ends in 
 closed and its data directory is free. If the node fails, that is logged, and later calls name it as their cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial

@@ -4,8 +4,6 @@ A watch reads a few counters of the peer after each message, timer and request. 
 disk, so a change is only a reason to send a request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 

@@ -3,8 +3,6 @@
 Answers may be chunked (RFC 9112, 7.1) and, for `stream`, endless. All sizes are limited.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from http import HTTPStatus
@@ -80,7 +78,7 @@ class ApiClient:
             yield parts
 
 
-async def _parts(stream: trio.SocketStream) -> AsyncGenerator[bytes, None]:
+async def _parts(stream: trio.SocketStream) -> AsyncGenerator[bytes]:
     """Yield the body of the answer as it arrives."""
     answer = AnswerParser()
     head_size = 0
@@ -109,7 +107,7 @@ async def _parts(stream: trio.SocketStream) -> AsyncGenerator[bytes, None]:
         raise RefusedError(answer.status, said if said.isprintable() else ascii(said)[1:-1])
 
 
-async def _lines(parts: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+async def _lines(parts: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
     begun = b""
     async for part in parts:
         *lines, begun = (begun + part).split(b"\n")

@@ -3,8 +3,6 @@
 An answer that is not understood in full is an error, as an address that is overlooked here would be released.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, suppress
@@ -13,7 +11,7 @@ from datetime import datetime
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from urllib.parse import quote
 
 import trio
@@ -41,8 +39,6 @@ CHANGES = "start", "die", "died", "destroy", "remove", "rename", "connect", "dis
 """In the terms of Docker and of Podman."""
 HEALTH_CHANGES = "health_status", "pause"
 """Podman reports each health check, and Docker each new result. Docker calls a paused container unhealthy."""
-
-T = TypeVar("T")
 
 
 class Identity(NamedTuple):
@@ -370,7 +366,7 @@ def _addresses(data: object, *names: str) -> Iterator[int]:
             yield parse_address(text.partition("/")[0])
 
 
-def _get(data: object, name: str, kind: type[T]) -> T:
+def _get[T](data: object, name: str, kind: type[T]) -> T:
     """Return a member of an object, or an empty value if it is missing or null."""
     if isinstance(data, dict):
         value = data.get(name)
@@ -381,10 +377,10 @@ def _get(data: object, name: str, kind: type[T]) -> T:
     raise _unexpected(name)
 
 
-def _parse(kind: type[T], body: bytes) -> T:
+def _parse[T](kind: type[T], body: bytes) -> T:
     try:
         return decode(body, type=kind)
-    except (DecodeError, UnicodeDecodeError, RecursionError):
+    except DecodeError, UnicodeDecodeError, RecursionError:
         raise _unexpected("its answer") from None
 
 

@@ -1,7 +1,5 @@
 """What all runtimes do with their leases: list them, release them, and find those that seem abandoned."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 import trio

@@ -5,8 +5,6 @@ unhealthy containers are listed apart from the running ones: Podman reports ever
 slow.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress

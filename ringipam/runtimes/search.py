@@ -1,16 +1,11 @@
 """A search of all processes that concurrent calls share, as a host can have many."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 import trio
 
-T = TypeVar("T")
 
-
-class SharedSearch(Generic[T]):
+class SharedSearch[T]:
     def __init__(self, search: Callable[[], Awaitable[T]]) -> None:
         self._search = search
         self._lock = trio.Lock()

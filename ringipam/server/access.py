@@ -5,8 +5,6 @@ host in `Host` or `Origin`. If the API is not limited to loopback, the browser m
 still sends `Origin`. The daemon's own page signs in with a token, and then has a session (sessions.py).
 """
 
-from __future__ import annotations
-
 import hmac
 import ssl
 from collections.abc import Awaitable, Callable

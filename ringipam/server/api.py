@@ -1,7 +1,5 @@
 """Answers the HTTP requests to a node, and counts them for the metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property

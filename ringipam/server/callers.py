@@ -1,7 +1,5 @@
 """Who has sent a request, and the hooks by which a feature admits further callers and records what they do."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol

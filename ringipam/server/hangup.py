@@ -5,8 +5,6 @@ make every request slower. So all sockets are in one epoll set that reports only
 set.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Opens the API's listening sockets: unix and TCP."""
 
-from __future__ import annotations
-
 import os
 import socket
 import stat
@@ -82,7 +80,7 @@ def _remove_stale(path: Path, option: str) -> None:
         probe.settimeout(1.0)
         try:
             probe.connect(str(path))
-        except (ConnectionRefusedError, FileNotFoundError):
+        except ConnectionRefusedError, FileNotFoundError:
             path.unlink(missing_ok=True)
             return
         except TimeoutError:

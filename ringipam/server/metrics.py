@@ -1,7 +1,5 @@
 """Metrics for Prometheus: the state of the node, and the number and latency of requests."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping

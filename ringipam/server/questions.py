@@ -1,7 +1,5 @@
 """Requests to a node that Weave's API and the integrations share. Nothing is cached, as ranges can be added."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the route for a method and path."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A browser sends a cookie to every port of a host. So the cookie has a random id 
 reading. A session ends with its token, and with the daemon.
 """
 
-from __future__ import annotations
-
 import secrets
 from hashlib import sha256
 

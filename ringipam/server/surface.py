@@ -1,7 +1,5 @@
 """Serves the API of a node on its unix socket and, if configured, over TCP."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path

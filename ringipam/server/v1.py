@@ -1,7 +1,5 @@
 """The JSON API, version 1. Its routes follow from the requests that are served (ringipam.api.request)."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
 from http import HTTPStatus
@@ -63,7 +61,7 @@ def _read(form: type[Struct], arguments: Arguments) -> Struct:
         return convert({**body, **values}, form)
     except ValidationError as error:
         raise invalid(error) from None
-    except (DecodeError, RecursionError, UnicodeDecodeError):
+    except DecodeError, RecursionError, UnicodeDecodeError:
         raise RequestError("the body is not JSON") from None
 
 

@@ -1,7 +1,5 @@
 """The address API of Weave Net's router, so that its clients work unchanged (docs/http.md lists the differences)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from http import HTTPStatus

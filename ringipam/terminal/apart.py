@@ -1,7 +1,5 @@
 """Says which containers do not reach each other on purpose, for `setup` and `routes --check`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Prints answers: JSON for programs, tables and rounded numbers for people."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

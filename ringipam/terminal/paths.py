@@ -5,8 +5,6 @@ the answer has a destination of the cluster, which the other host must route her
 whether that host may send from addresses of the cluster. With tunnels, a handshake shows that the way is open.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterable

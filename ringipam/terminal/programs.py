@@ -1,7 +1,5 @@
 """Finds the other programs of this host."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -6,8 +6,6 @@ progress bar is drawn. Nothing is shown or wrapped unless standard error is a te
 RINGIPAM_PROGRESS=1 asks for plain lines elsewhere, such as in the log of a job; 0 switches all of it off.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time
@@ -168,7 +166,7 @@ class _Display:
     def _is_in_background(self) -> bool:
         try:
             return os.tcgetpgrp(self._out.fileno()) != os.getpgrp()
-        except (OSError, ValueError):  # it is not the controlling terminal
+        except OSError, ValueError:  # it is not the controlling terminal
             return False
 
 

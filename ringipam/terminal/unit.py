@@ -1,7 +1,5 @@
 """The systemd unit that runs this installation's daemon."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import sys

@@ -8,8 +8,6 @@ As with `ptp`, the gateway goes again after a while. It answers no search.
 `EachAddressHasOneUser` judges the gateways. What docs/safety.md says of them alone is excused here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 

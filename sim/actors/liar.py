@@ -1,7 +1,5 @@
 """A hostile member: it greets normally and sends valid frames with harmful contents."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

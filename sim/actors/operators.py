@@ -4,8 +4,6 @@ They look at one host after the other, and follow docs/operations/ and the advic
 and now and then begin on the wrong host.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

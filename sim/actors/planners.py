@@ -1,7 +1,5 @@
 """Simulated operators, who change the address plan on different hosts, also during partitions and crashes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ringipam.api.cluster import Apply

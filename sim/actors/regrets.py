@@ -1,7 +1,5 @@
 """People who interrupt a command and then want the opposite, while its messages are late or its host has failed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release

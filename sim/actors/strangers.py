@@ -4,8 +4,6 @@ Each host's daemon searches for them as the core asks, and hears when one takes 
 addresses on its own interfaces. Devices ask the network first, too, so they take none that is in use.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from ringipam.api.host import LookAround, ToSearch

@@ -4,8 +4,6 @@ Random users rarely meet the moment in which two features disagree. This one loo
 makes an ordinary request: a new container with a fixed address, which ends at once.
 """
 
-from __future__ import annotations
-
 from ringipam.api.leases import ClaimAddress, Leased, Release
 from ringipam.model.address import Range
 from ringipam.model.lease import VIA

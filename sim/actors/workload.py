@@ -4,8 +4,6 @@ In some runs they also lease blocks, ask for parts of a subnet, name the interfa
 instead of releasing. Their requests are recorded, so that a run can be repeated with fewer of them (`Script`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

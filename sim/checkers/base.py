@@ -1,7 +1,5 @@
 """The base class of all checkers."""
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from ringipam.api.leases import AllLeased, Leased

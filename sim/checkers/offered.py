@@ -1,7 +1,5 @@
 """Finds the addresses that a host may issue to a request, without those in blocks that it does not name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import chain
 

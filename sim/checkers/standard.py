@@ -1,7 +1,5 @@
 """The checkers that watch every ordinary run, in the order in which they see each event."""
 
-from __future__ import annotations
-
 from sim.checkers.base import Checker
 from sim.checkers.core.bounds import NothingGrowsWithoutBound
 from sim.checkers.core.durability import AcknowledgedIsDurable

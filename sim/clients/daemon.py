@@ -1,7 +1,5 @@
 """Carries out the methods of a client on a simulated host."""
 
-from __future__ import annotations
-
 from math import ceil
 from typing import TYPE_CHECKING, Any, NoReturn
 

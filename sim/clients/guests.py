@@ -1,7 +1,5 @@
 """Does for the links of all simulated hosts what a daemon does: it removes them, and tells other hosts about them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ringipam.api.moves import AnswerQuestion, Question, Questions, TakeQuestions

@@ -4,8 +4,6 @@ It cannot see a guest end. So a named namespace lasts until its link is removed.
 stand for any namespace, as their numbers are reused. No call is refused on account of such a number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field

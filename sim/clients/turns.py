@@ -14,8 +14,6 @@ one by one. Requests for the same id on the same host go in the order of their c
 which their tasks were started under trio. That order can differ from run to run if several tasks start tasks at once.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """`python -m sim explore`: explores small worlds, and prints a table and the shortest path to each violation."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """The commands of the features. Strict runs with the users of one feature all draw a partition and a removal."""
 
-from __future__ import annotations
-
 import argparse
 from dataclasses import replace
 from functools import partial

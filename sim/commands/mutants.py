@@ -1,7 +1,5 @@
 """`python -m sim mutants`: finds the checker or the test that catches each mutant."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

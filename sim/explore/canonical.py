@@ -3,8 +3,6 @@
 It covers all objects of the core, also those that are added later, except what is named here.
 """
 
-from __future__ import annotations
-
 import marshal
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping

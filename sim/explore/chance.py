@@ -1,7 +1,5 @@
 """Replaces random numbers by names that never repeat and by choices that exploration controls."""
 
-from __future__ import annotations
-
 from ringipam.core.rng import Rng
 
 

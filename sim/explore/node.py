@@ -3,8 +3,6 @@
 The effect of an event depends on the state of its host alone. Each pair of state and event is computed once.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ A state of the world is a tuple of numbers, for the state of each host, the mess
 still happen. As the search is breadth-first, it finds a shortest path to a violation.
 """
 
-from __future__ import annotations
-
 import time
 from array import array
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Describes the steps of a path through a world."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The small worlds that are explored: who owns what at the beginning, and what can happen."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ringipam.api.cluster import AddRange, Leave, Prime

@@ -1,7 +1,5 @@
 """A host dies with claims and a block whose holders go on. After its removal, they and others ask for the addresses."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release

@@ -1,7 +1,5 @@
 """Clock faults. The protocol never compares clocks, and only quarantines keep times over a restart."""
 
-from __future__ import annotations
-
 from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind
 

@@ -1,7 +1,5 @@
 """Departures: hosts leave, or die and are removed, and coordinators die during a removal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 

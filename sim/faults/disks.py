@@ -1,7 +1,5 @@
 """Disk faults. Commits are atomic, as the store detects torn and damaged data."""
 
-from __future__ import annotations
-
 from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind, crash_for
 from sim.world.disk import CALM_DELAY_MS

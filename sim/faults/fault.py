@@ -1,7 +1,5 @@
 """The types of faults, and helpers for all kinds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from typing import Final, Literal, NamedTuple

@@ -4,8 +4,6 @@ A loss is repaired when every member has stored that the peer is gone. A host th
 with it, so other faults go on meanwhile. The containers of a lost disk run on, and only replicas know them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sim.assembly import World

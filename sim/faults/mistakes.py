@@ -1,7 +1,5 @@
 """Mistakes that no protocol can undo: the removal of a live host, an old disk, a copied disk."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ringipam.api.leases import Allocate

@@ -1,7 +1,5 @@
 """Faults that strike at the most harmful moment: at a grant, a promise, a lease, or when a ring is formed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Network faults: cuts, congestion, loss, reordering, damage."""
 
-from __future__ import annotations
-
 from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind, cut_for
 from sim.world.network import CALM_DELAY_MS

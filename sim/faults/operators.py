@@ -1,7 +1,5 @@
 """Actions and mistakes of operators: lost disks, foreign rings, wrong and new ranges, changed peers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from ringipam.api.cluster import Forget

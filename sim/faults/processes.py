@@ -1,7 +1,5 @@
 """Process faults: crashes, pauses and restarts."""
 
-from __future__ import annotations
-
 from ringipam.core import keys
 from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind, crash_for, ring_everywhere

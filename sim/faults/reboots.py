@@ -4,8 +4,6 @@ Such a machine gets a new boot id, and its kernel has no addresses. Its containe
 some start again. Blocks, and the addresses of devices and virtual machines, stay in use without a new request.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ringipam.api.leases import Allocate

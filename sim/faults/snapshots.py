@@ -1,7 +1,5 @@
 """Virtual machines that are restored or cloned in the worst way, in runs with all features."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ringipam.api.leases import Allocate

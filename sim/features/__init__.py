@@ -10,8 +10,6 @@ A folder has those of these files that it needs:
 * `explore.py`: `EXPLORATIONS`, small worlds with a search of their own, by name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Campaigns of one feature: what it adds to strict runs, and the options and summary of its command."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Runs a request that combines others (`Request.send`) on a simulated host, as its daemon would."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from types import coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """What a feature adds to runs with all features (sim/runs/features.py), and what such additions share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import ModuleType

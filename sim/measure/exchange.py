@@ -1,7 +1,5 @@
 """Measures anti-entropy between two peers, in bytes of the real messages."""
 
-from __future__ import annotations
-
 from ringipam.core.gossip.antientropy import (
     find_differences,
     first_message,

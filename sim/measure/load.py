@@ -1,7 +1,5 @@
 """The load of an orchestrator that starts and stops containers at a steady rate."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ringipam.api.leases import Allocate, Leased, Release

@@ -1,7 +1,5 @@
 """A matrix of deployments: factors with their levels, and few rows in which every pair of levels occurs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from itertools import combinations

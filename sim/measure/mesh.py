@@ -5,8 +5,6 @@ neighbours, and member lists are never compared. All addresses are excluded from
 free space; ranges change owner by claims.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ringipam.core.durable import Membered, Stored

@@ -1,7 +1,5 @@
 """The plots of a report, as small SVG files that are also readable in black and white."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from math import ceil, floor, log10
 from pathlib import Path

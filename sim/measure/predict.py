@@ -5,8 +5,6 @@ of the hosts (which change every two minutes), while one host in a hundred flaps
 range has 32 addresses for each host, but at least 8,192.
 """
 
-from __future__ import annotations
-
 import math
 import resource
 import sys

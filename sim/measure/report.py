@@ -4,8 +4,6 @@ A log stores each measurement as a JSON line. With the same log, an interrupted 
 finished one is printed again without new runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """Builds an established system: every host starts with the same ring and member list on its disk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from ringipam.core.durable import Membered, Stored

@@ -1,7 +1,5 @@
 """Counts messages and bytes by purpose, and how often each change arrives at a host."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ringipam.core.wire.codec import encode

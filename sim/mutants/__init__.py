@@ -3,8 +3,6 @@
 `applied` switches them on. Nothing in `ringipam` knows of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """The table of what catches each mutant of a numbered rule of tier A: a strict seed, an exploration or a test."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the mutants that pytest catches: each is applied to the core, and the tests run until one fails."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import multiprocessing

@@ -5,8 +5,6 @@ If no size is enough, the hosts get equal parts: all are founders, and each shor
 sizes are searched again. The advice is always a deployment that was played to its end.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tells the outcome of a deployment in plain words."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from ringipam.core.ownership.fairshare import SHARE_MAX

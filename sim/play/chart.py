@@ -3,8 +3,6 @@
 A chart is as wide as the screen. Its labels are placed by percent and keep their size. Only its lines are stretched.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from html import escape

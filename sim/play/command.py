@@ -1,7 +1,5 @@
 """The command `play`."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -1,7 +1,5 @@
 """Starts and stops the containers of a deployment, and counts what becomes of each start."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What a user's file describes: hosts, their load, and events. All times are in milliseconds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -5,8 +5,6 @@ it gets a range of its own. A range grows where it is too, but a private range s
 10.32.0.0/15. The old range then remains only if it has pools.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from json import dumps

@@ -9,8 +9,6 @@ ahead now, and up to one behind a lifetime ago. A side that has less than this `
 The quarantine of released addresses does not count, as a host that has no others issues them and passes them on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Keeps the latest log lines of each simulated daemon, and answers the request for its events."""
 
-from __future__ import annotations
-
 from collections import deque
 from datetime import UTC, datetime
 from typing import Literal

@@ -4,8 +4,6 @@ A host can be down for several reasons at once, and comes back when the last one
 succeed. An event has healed when its command is done and the hosts agree.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace

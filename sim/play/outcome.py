@@ -1,7 +1,5 @@
 """What a played deployment has shown. `--json` prints these structs as they are, with times in milliseconds."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from msgspec import Struct

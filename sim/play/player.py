@@ -1,7 +1,5 @@
 """Plays a deployment from its beginning to its end, and again with changes if starts lacked addresses."""
 
-from __future__ import annotations
-
 import gc
 from collections import Counter
 from collections.abc import Callable

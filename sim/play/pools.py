@@ -1,7 +1,5 @@
 """Reads the networks that a file creates, and the pools in which its containers start."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from ringipam.errors import RequestError

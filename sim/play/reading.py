@@ -1,13 +1,10 @@
 """Reads the file of a deployment, and refuses what cannot be played (docs/simulate.md)."""
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from ringipam import features
 from ringipam.errors import RequestError
@@ -21,8 +18,6 @@ from sim.play.roster import HOSTS_MAX, TOO_MANY, Roster
 from sim.play.site import TIMEOUT_MS
 from sim.play.tables import Table, parse_count, parse_text
 from sim.play.times import HOUR_MS, parse_ms, time_text
-
-T = TypeVar("T")
 
 DURATION_MS_MAX = 24 * HOUR_MS
 STARTS_MAX = 500_000
@@ -127,7 +122,7 @@ def _check_size(top: Table, deployment: Deployment) -> None:
         raise top.error(["starts_per_minute"], f"the file has {starts:,.0f} starts, and {advice}")
 
 
-def _by_host(top: Table, key: str, roster: Roster, parse: Callable[[object], T], default: T) -> dict[str, T]:
+def _by_host[T](top: Table, key: str, roster: Roster, parse: Callable[[object], T], default: T) -> dict[str, T]:
     """Read one value for all hosts, or a table with values for hosts and groups. A host's own value counts."""
     if not isinstance(top.values.get(key), dict):
         return dict.fromkeys(roster.group_of, top.get(key, parse, default))
@@ -142,7 +137,7 @@ def _pools(top: Table, roster: Roster, known: Collection[str]) -> dict[str, dict
     return dict.fromkeys(roster.group_of, top.get("pool", parse, {NO_POOL: 1.0}))
 
 
-def _of_named_hosts(table: Table, roster: Roster, parse: Callable[[object], T]) -> dict[str, T]:
+def _of_named_hosts[T](table: Table, roster: Roster, parse: Callable[[object], T]) -> dict[str, T]:
     found: dict[str, T] = {}
     named = {}
     for name in table.values:

@@ -7,8 +7,6 @@ For example, a side has 100 free addresses, and 10 containers a minute start on 
 addresses last for 10 minutes, and the side lacks 200.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from sim.play.containers import Containers

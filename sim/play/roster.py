@@ -1,7 +1,5 @@
 """Names the hosts of a deployment, and finds those that a user means."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

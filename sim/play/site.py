@@ -1,7 +1,5 @@
 """The hosts of a user's deployment: a world in which they have the settings of real daemons."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import permutations, product

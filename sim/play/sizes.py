@@ -8,8 +8,6 @@ For example, a side owns 100 and needs 700. Three doublings are played, and are 
 If a larger size changes little, an ample size comes next. If even that is too small, no size will do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import ceil, inf, log2

@@ -1,18 +1,14 @@
 """Reads the values of a TOML file, so that each error names the file and the line."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from ringipam.errors import RequestError
 from ringipam.model.text import place_in_toml, probably_meant, read_text, typed
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,10 +44,10 @@ class Table:
             if key not in known:
                 raise self.error([key], f"unknown key {key!r:.80}: {probably_meant(key, known)}")
 
-    def get(self, key: str, parse: Callable[[Any], T], default: T) -> T:
+    def get[T](self, key: str, parse: Callable[[Any], T], default: T) -> T:
         return self.need(key, parse, "") if key in self.values else default
 
-    def need(self, key: str, parse: Callable[[Any], T], example: str) -> T:
+    def need[T](self, key: str, parse: Callable[[Any], T], example: str) -> T:
         if key not in self.values:
             raise self.error([], f"{key} is missing: add a line such as {key} = {example}")
         with self.at(key):

@@ -1,7 +1,5 @@
 """Reads and writes lengths of time, such as `1m30s`."""
 
-from __future__ import annotations
-
 import re
 
 from ringipam.errors import RequestError

@@ -1,7 +1,5 @@
 """Runs many seeds, on all cores or on a Dask cluster, and sums up what failed and what was never reached."""
 
-from __future__ import annotations
-
 import gc
 import json
 import sys
@@ -197,7 +195,7 @@ def _logged(log: Path, header: dict[str, object]) -> dict[int, Verdict]:
         if json.loads(lines[0]) != header:
             raise RequestError(f"{log} is the log of another campaign, so name another file: {lines[0]}")
         verdicts = [_from_json(json.loads(line)) for line in lines[1:]]
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         raise RequestError(f"{log} is not the log of a campaign") from None
     return {verdict.seed: verdict for verdict in verdicts}
 

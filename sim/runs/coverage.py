@@ -4,8 +4,6 @@ The idea comes from FoundationDB's CODE_PROBE and Antithesis' "sometimes" assert
 place in the code. Each fault has the mark `fault NAME`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

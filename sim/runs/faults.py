@@ -1,7 +1,5 @@
 """Draws the faults of a run from its seed, as data, so that a run can be repeated without some of them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

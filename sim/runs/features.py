@@ -5,8 +5,6 @@ the parts of a host that the core lacks (its `mixed.py`). What operators change 
 that a failing run can be shortened.
 """
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate
 from ringipam.core.rng import Rng
 from sim.actors.gateways import NamedGateways

@@ -3,8 +3,6 @@
 The real limits are made for tens of thousands of leases and ranges. The small ones keep their proportions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import ModuleType

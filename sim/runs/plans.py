@@ -1,7 +1,5 @@
 """What operators change while all features are used (sim/runs/features.py): the plan, and what features add."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from ringipam.api.cluster import Apply, Prime

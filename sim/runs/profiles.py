@@ -4,8 +4,6 @@ Both have all features. Their faults are those of tier A (`Kind.tier`). Their op
 of the promise: whoever could break one asks `World.keeps_assumptions` or `World.allows` first.
 """
 
-from __future__ import annotations
-
 from ringipam.errors import RequestError
 from sim.assembly import World
 from sim.checkers import Checker

@@ -1,7 +1,5 @@
 """Runs one seed: draws a world, lets faults strike for half of the time, then lets it heal and checks the result."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Sequence
 from dataclasses import replace

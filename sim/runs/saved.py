@@ -1,11 +1,9 @@
 """Reads and writes runs as JSON files: the plan with all its faults and requests."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, ClaimAddress, Leases, Reconcile, Release, Source
 from ringipam.api.request import Verb
@@ -26,8 +24,6 @@ TIME_MAX_MS = 1_000 * SECONDS_MAX
 FOR_MAX_MS = 12_000
 STRENGTH_MAX = 30
 """The limit that `sim.faults.draw` keeps too, as no fault may last into the healing."""
-
-_T = TypeVar("_T")
 
 
 def save(path: Path, run: Run, result: Result) -> None:
@@ -66,7 +62,7 @@ def load(path: Path) -> Plan:
         data = json.loads(path.read_text())
     except OSError as error:
         raise RequestError(f"{path}: {error.strerror}") from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise RequestError(f"{path} is not a saved run: not JSON") from None
     try:
         return _plan(data)
@@ -274,7 +270,7 @@ def _names(data: Mapping[str, Any], name: str) -> tuple[str, ...]:
     return tuple(names)
 
 
-def _list(value: object, name: str, kind: type[_T]) -> list[_T]:
+def _list[T](value: object, name: str, kind: type[T]) -> list[T]:
     if not isinstance(value, list) or not all(isinstance(item, kind) for item in value):
         raise RequestError(f"{name} has a wrong element")
     return value

@@ -1,7 +1,5 @@
 """Incidents that hurt weave's users, replayed as named scenarios with all checkers on."""
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections.abc import Callable, Sequence

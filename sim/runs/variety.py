@@ -3,8 +3,6 @@
 They are drawn from separate random streams, so that seeds without any remain the same runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -4,15 +4,10 @@ Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input" (TSE 
 part alone: a run rarely fails with one part of many, and leaving out large parts gets there sooner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def ddmin(items: Sequence[T], first: Callable[[Iterable[tuple[T, ...]]], int | None]) -> tuple[T, ...]:
+def ddmin[T](items: Sequence[T], first: Callable[[Iterable[tuple[T, ...]]], int | None]) -> tuple[T, ...]:
     """The items that remain when none can be left out.
 
     `items` must fail. `first` returns the index of the first candidate that fails, or None. If it is deterministic, the
@@ -39,6 +34,6 @@ def _from(start: int, starts: range) -> list[int]:
     return [at for at in starts if at >= start] + [at for at in starts if at < start]
 
 
-def _without(kept: tuple[T, ...], starts: Sequence[int], size: int) -> Iterator[tuple[T, ...]]:
+def _without[T](kept: tuple[T, ...], starts: Sequence[int], size: int) -> Iterator[tuple[T, ...]]:
     for at in starts:
         yield kept[:at] + kept[at + size :]

@@ -1,7 +1,5 @@
 """Formats the result of `sim.shrink.shrink`, for people and as JSON."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import TextIO

@@ -6,21 +6,16 @@ of that size with the remaining kinds of faults, as any short run that breaks th
 depend on the number of processes, unless time runs out.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations, permutations
-from typing import TypeVar
 
 from sim.faults.fault import Fault
 from sim.runs.faults import KINDS
 from sim.runs.run import Plan
 from sim.shrink.ddmin import ddmin
 from sim.shrink.trials import NEVER_MS, Failure, Trials, attempt, trials
-
-_T = TypeVar("_T")
 
 HOSTS_GOAL = 3
 FAULTS_GOAL = 5
@@ -174,7 +169,7 @@ class _Shrinking:
         self._tell(step, self.best)
         return number
 
-    def _ddmin(self, step: str, items: Sequence[_T], plan: Callable[[Sequence[_T]], Plan]) -> None:
+    def _ddmin[T](self, step: str, items: Sequence[T], plan: Callable[[Sequence[T]], Plan]) -> None:
         ddmin(items, lambda candidates: self._take(step, map(plan, candidates)))
 
 

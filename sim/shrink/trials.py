@@ -1,7 +1,5 @@
 """Runs candidate plans on all cores, and finds the first that fails like the original."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Iterable, Iterator

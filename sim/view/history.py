@@ -1,7 +1,5 @@
 """Describes how a violation came about: what happened to the addresses that it names."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterator, Sequence

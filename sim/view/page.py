@@ -1,7 +1,5 @@
 """Writes a run as a self-contained HTML page: `page.html` with the scene as JSON."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

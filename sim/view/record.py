@@ -3,8 +3,6 @@
 Memory is bounded: only the latest records of each kind are kept.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Maps addresses to positions in a drawing that shows both a /12 and a single address."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from itertools import accumulate, pairwise

@@ -1,12 +1,10 @@
 """Turns a recorded run into the data of its page, limited to what a browser can show."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import deque
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from ringipam.core.events import DeadlinePassed
 from ringipam.core.wire.gossip import Rumour
@@ -49,9 +47,6 @@ GROUPS: tuple[tuple[str, str, bool, tuple[str, ...]], ...] = (
     ("leases", "lease listings", False, ("LeaseQuery", "LeasePage")),
 )
 """Key, label, whether shown initially, kinds of messages. `other` takes the rest."""
-
-
-Lasting = TypeVar("Lasting", View, Held)
 
 
 class Scene:
@@ -282,7 +277,7 @@ class Scene:
         cuts = [[scale.y(cut), self._words.address(cut)] for cut in scale.cuts if cut < extent.end]
         return {"views": rows, "doubles": doubles, "leases": leases}, cuts
 
-    def _latest(self, things: list[Lasting], at_most: int, what: str) -> list[Lasting]:
+    def _latest[Lasting: (View, Held)](self, things: list[Lasting], at_most: int, what: str) -> list[Lasting]:
         """The things that ended last or still last, in their order."""
         if len(things) <= at_most:
             return things

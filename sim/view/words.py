@@ -1,7 +1,5 @@
 """Describes events, effects, messages and requests in words, with addresses as text and peers by their host."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from enum import Enum

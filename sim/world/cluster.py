@@ -1,7 +1,5 @@
 """The simulated world: hosts, a network, and the requests of users. Its watchers see every event."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from hashlib import blake2b

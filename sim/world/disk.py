@@ -1,7 +1,5 @@
 """A disk that keeps synced data and loses the rest in a crash. Commits are atomic."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields
 

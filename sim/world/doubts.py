@@ -5,8 +5,6 @@ disk (docs/operations/best-effort.md). Checkers excuse these addresses only, and
 and all rings are equal again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The virtual clock: a heap of scheduled actions. Simultaneous actions run in the order of scheduling."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 from typing import Any

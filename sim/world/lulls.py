@@ -3,8 +3,6 @@
 A run with lulls is an ordinary run that is pulled apart. Its *busy time* leaves out the lulls.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 LULL_MS = 35_000

@@ -1,7 +1,5 @@
 """Measures a sparse mesh, in which each host can be linked only with its neighbours."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 

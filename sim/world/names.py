@@ -1,7 +1,5 @@
 """The ids and pools on which those who act and those who check agree."""
 
-from __future__ import annotations
-
 from ringipam.model.address import Cidr
 from ringipam.model.lease import SPARE
 

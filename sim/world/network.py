@@ -4,8 +4,6 @@ A link stands for a TCP connection: both ends notice a cut after 1 to 3 seconds,
 survive what TCP rules out (loss, copies, reordering), so these can be switched on too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 

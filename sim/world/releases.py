@@ -6,8 +6,6 @@ side ignores what it does not know, as on a real link. The rest of the simulator
 the core is today's, including its `Outbox`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tarfile

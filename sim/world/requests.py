@@ -1,7 +1,5 @@
 """The requests of users as the world records them, and what they ask for."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ringipam.api.cluster import Leave, Rejoin

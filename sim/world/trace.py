@@ -1,7 +1,5 @@
 """Records a run as a digest, which is equal for equal runs, and as JSON lines for people."""
 
-from __future__ import annotations
-
 import json
 from hashlib import blake2b
 from typing import TextIO

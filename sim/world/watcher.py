@@ -1,7 +1,5 @@
 """What the world takes from above: watchers, such as checkers, and the orders of operators."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event
 from sim.world.host import Host

@@ -1,7 +1,5 @@
 """The benchmarks run to the end, name what they cannot measure, and compare the right figures."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

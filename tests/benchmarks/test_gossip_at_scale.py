@@ -1,7 +1,5 @@
 """The cost of gossip is measured on real daemons, and on simulated hosts with the same core."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

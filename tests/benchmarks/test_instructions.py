@@ -1,7 +1,5 @@
 """A request takes no more instructions than docs/cost.json states."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

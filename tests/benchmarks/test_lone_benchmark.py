@@ -1,7 +1,5 @@
 """The benchmark of a lone request measures all contenders in turns, and names those that are not installed."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The benchmark of netlink measures both contenders, and removes its namespace."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The benchmark of `play` lets its processes take turns, and reads the figures of each."""
 
-from __future__ import annotations
-
 from benchmarks.playing import play_in_turns
 from benchmarks.worker import ROOT
 

@@ -1,7 +1,5 @@
 """A simulated hour stays cheap. Its CPU time follows its events, whose number is the same on every machine."""
 
-from __future__ import annotations
-
 from benchmarks.simulated_hour import measure, with_a_split
 
 

@@ -1,7 +1,5 @@
 """The benchmark of space runs to the end and prints its measurements."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The benchmark of the tunnels measures all three ways, and removes its namespaces."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Fixtures to run commands against a fake daemon, which keeps its leases in memory (tests/server/asking.py)."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The output of the commands, and their exit status (docs/cli.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The commands backup, check, repair and history: their output and exit status (docs/cli.md)."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from datetime import UTC, datetime

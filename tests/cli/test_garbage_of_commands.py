@@ -1,7 +1,5 @@
 """A short command collects no garbage, while a long command and the daemon do."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

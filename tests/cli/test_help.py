@@ -1,7 +1,5 @@
 """The help leads a newcomer to the right command."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`ringipam launch` as a process: its output, how it ends, and its errors."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The commands for joining, leaving, removal and conflicts: their output, and when they ask first (docs/cli.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

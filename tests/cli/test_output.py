@@ -1,7 +1,5 @@
 """Numbers and tables are formatted for people."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

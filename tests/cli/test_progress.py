@@ -1,7 +1,5 @@
 """A command that waits says what for: on a terminal, and nowhere else unless it is asked to."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -1,7 +1,5 @@
 """The unit file that `ringipam unit` prints."""
 
-from __future__ import annotations
-
 import configparser
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A node with the CNI route on its socket, and calls in the form of the program that runtimes execute."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import AsyncIterator, Mapping

@@ -1,7 +1,5 @@
 """A host for each test of the CNI plugin."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path

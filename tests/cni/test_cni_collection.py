@@ -1,7 +1,5 @@
 """GC releases the leases of this network that the runtime does not list, and nothing if there is no list."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A network without a subnet follows the order of the default subnets, and a bridge keeps the subnet that it has."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from calling import conf, open_host

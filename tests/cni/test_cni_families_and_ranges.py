@@ -1,7 +1,5 @@
 """An ADD in a cluster with both families, or with several ranges."""
 
-from __future__ import annotations
-
 from ipaddress import ip_interface, ip_network
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A wrong call gets the right error number, a message of one line, its own cniVersion, and no lease."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The kernel allows names of interfaces that are not UTF-8."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ringipam.runtimes.cni.netns import Kernel

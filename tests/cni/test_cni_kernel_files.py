@@ -1,7 +1,5 @@
 """What the daemon reads of processes and their namespaces in the kernel's files."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Which addresses an attachment gets and keeps. An ADD gives one address from every set, or none at all."""
 
-from __future__ import annotations
-
 import math
 from ipaddress import IPv6Address
 from pathlib import Path

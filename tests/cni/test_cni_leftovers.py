@@ -1,7 +1,5 @@
 """An address that stays on a container after its DEL is leased again."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

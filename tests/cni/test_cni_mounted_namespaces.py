@@ -1,7 +1,5 @@
 """A container in a mounted namespace keeps its lease while the address is there, also without a process."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

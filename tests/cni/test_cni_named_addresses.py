@@ -1,7 +1,5 @@
 """Addresses that an ADD names: those that it asks for, and gateways on the host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Whatever ends a lease looks for its address first. The labels may come from an old disk, or name no namespace."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import contextmanager
 from pathlib import Path

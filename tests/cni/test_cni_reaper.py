@@ -1,7 +1,5 @@
 """The reaper releases addresses after a reboot and when a namespace is gone, and never those of a running container."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """A container that asks for one address gets none of a block that it does not name (S33)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

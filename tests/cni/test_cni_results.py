@@ -1,7 +1,5 @@
 """Every verb prints what the specification of the configuration's version says."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The HTTP route of the CNI program: it is documented and counted like all others, and a launched daemon serves it."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

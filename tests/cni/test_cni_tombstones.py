@@ -1,7 +1,5 @@
 """A DEL that was stored while the daemon was down is carried out once, and before any later ADD."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

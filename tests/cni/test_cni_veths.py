@@ -1,7 +1,5 @@
 """A lease stays while a veth leads to its address, unless the main plugin is about to remove that."""
 
-from __future__ import annotations
-
 import errno
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """What is asked all the time must leave a calm host calm (ringipam/core/timers.py)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

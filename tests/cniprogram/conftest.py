@@ -1,7 +1,5 @@
 """The program, linked with each C library and installed as by `ringipam cni install`. Its tests run with both."""
 
-from __future__ import annotations
-
 import importlib.util
 from collections.abc import Callable
 from pathlib import Path

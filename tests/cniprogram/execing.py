@@ -1,7 +1,5 @@
 """Executes the program as a runtime does, and fakes a daemon that speaks only the program's protocol."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

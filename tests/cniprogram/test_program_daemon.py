@@ -1,7 +1,5 @@
 """The CNI program with a real daemon. Releases are not lost while the daemon is down."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

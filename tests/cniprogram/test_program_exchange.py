@@ -1,7 +1,5 @@
 """What the CNI program sends to the daemon, what it prints, and what it says if there is no answer."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """`ringipam cni install`: which files it writes, which it leaves alone, and what it prints."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

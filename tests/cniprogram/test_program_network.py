@@ -1,7 +1,5 @@
 """The networks that `ringipam cni install` writes, with the real main plugins, on two hosts."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

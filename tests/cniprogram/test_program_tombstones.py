@@ -1,7 +1,5 @@
 """A DEL that the daemon does not answer is stored for the daemon, completely or not at all."""
 
-from __future__ import annotations
-
 import os
 import resource
 import shutil

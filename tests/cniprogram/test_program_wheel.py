@@ -1,7 +1,5 @@
 """Wheels contain the CNI program if there is a compiler, and source archives are complete."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -5,8 +5,6 @@ network namespaces, threads, the database, and the API of the container engine. 
 every commit the rule is checked: the address of a running container is neither free nor leased to anybody else.
 """
 
-from __future__ import annotations
-
 import logging
 import socket
 from collections import Counter
@@ -15,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 import trio
@@ -44,7 +42,6 @@ from ringipam.runtimes.watch.watcher import Watcher, open_watcher
 from ringipam.server.routes import Route
 from sim.world.disk import copied
 
-T = TypeVar("T")
 logger = logging.getLogger("ringipam.model")
 WALL_S = 1_767_225_600
 
@@ -259,7 +256,7 @@ class Daemon:
             await trio.sleep(10)
             self.driver.handle(DeadlinePassed())
 
-    async def serve(self, handle: Callable[[], Awaitable[T]], patience_s: float) -> T | RingIpamError | None:
+    async def serve[T](self, handle: Callable[[], Awaitable[T]], patience_s: float) -> T | RingIpamError | None:
         """Return the answer to a caller, or None if it hangs up or this process dies."""
         outcome: T | RingIpamError | None = None
         with trio.move_on_after(patience_s) as call:

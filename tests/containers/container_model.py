@@ -3,8 +3,6 @@
 PYTHONPATH=. python tests/containers/container_model.py SEED
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import tempfile

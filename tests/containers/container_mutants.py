@@ -3,8 +3,6 @@
 PYTHONPATH=. python tests/containers/container_mutants.py [NAME…]
 """
 
-from __future__ import annotations
-
 import sys
 
 from container_model import Violation, run

@@ -5,8 +5,6 @@ Besides the host's rule, two things must never happen: a container gets an addre
 whose release Docker may still repeat.
 """
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 from unittest.mock import patch

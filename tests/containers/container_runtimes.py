@@ -1,7 +1,5 @@
 """Simulated container runtimes. They repeat, reorder, delay and lose calls, restart, and forget containers."""
 
-from __future__ import annotations
-
 import json
 import math
 import time

@@ -1,7 +1,5 @@
 """No address of a running container is ever released, whatever the runtimes do. The model notices a missing rule."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

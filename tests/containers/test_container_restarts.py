@@ -1,7 +1,5 @@
 """Containers that restart get their addresses back, and no address has two users. The model notices a missing rule."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The outbox lets marked effects pass marked records, and nothing else (docs/safety.md, S43)."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import PutMeta
 from ringipam.core.events import Effect, Persist, Rebuild, Reply, Send
 from ringipam.core.outbox import Outbox

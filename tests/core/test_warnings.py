@@ -1,7 +1,5 @@
 """The warnings in `status` and the log are correct, appear once, and end with their cause."""
 
-from __future__ import annotations
-
 from support.solo import Solo
 
 from ringipam.api.cluster import Prime

@@ -1,7 +1,5 @@
 """A fixture with a daemon for each test, which is always ended."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -4,8 +4,6 @@ It speaks protocols `OLDEST` to `NEWEST`, appends elements to the arrays that ma
 unknown kind before each message after the greeting. It also accepts such messages.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """A real daemon as a child process on loopback, for tests that kill it, fill its disk and damage its data."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

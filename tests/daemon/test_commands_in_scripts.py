@@ -1,7 +1,5 @@
 """Scripts can repeat commands, tell "already done" from a failure, and read errors (docs/scripts.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

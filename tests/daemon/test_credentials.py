@@ -1,7 +1,5 @@
 """The password of real daemons can be changed while they run, and no secret is visible to others."""
 
-from __future__ import annotations
-
 import json
 import os
 from http.client import HTTPConnection

@@ -1,7 +1,5 @@
 """A daemon that cannot start says why in one line and leaves all data as it is (S14; design "Durable state")."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from pathlib import Path

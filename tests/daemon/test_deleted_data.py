@@ -1,7 +1,5 @@
 """If the data directory of a running daemon is deleted, moved or replaced, no address is issued twice."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """SIGTERM ends a daemon cleanly at any time: acknowledged leases are kept, and waiting callers get an error."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -51,7 +49,7 @@ def test_sigterm_under_load_ends_with_0_and_keeps_what_was_confirmed(daemon: Dae
             for number in range(100_000):
                 try:
                     confirmed.append(client.allocate(f"w{worker}-{number}"))
-                except (NotReadyError, DaemonUnreachableError):
+                except NotReadyError, DaemonUnreachableError:
                     return
                 if len(confirmed) > 200:
                     under_way.set()

@@ -1,7 +1,5 @@
 """The programs in docs/examples run against a real daemon, and the HTTP reference describes that daemon."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

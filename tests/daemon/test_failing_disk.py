@@ -4,8 +4,6 @@ The disks are real file systems, in memory or on a loop device. The loss of powe
 which stops all writes at once, including the journal. Data that was not synced is lost.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import random

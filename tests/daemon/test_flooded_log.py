@@ -1,7 +1,5 @@
 """Connections from many strangers cannot fill the log of a real daemon."""
 
-from __future__ import annotations
-
 import json
 import socket
 from typing import Any

@@ -1,7 +1,5 @@
 """The garbage collector skips the objects that exist after the start, until the daemon loads its state again."""
 
-from __future__ import annotations
-
 import gc
 import subprocess
 import sys

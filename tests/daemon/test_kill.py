@@ -1,7 +1,5 @@
 """After `kill -9` at any moment, acknowledged leases are kept and no address is issued twice."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

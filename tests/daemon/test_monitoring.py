@@ -1,7 +1,5 @@
 """The alert rules and the dashboard, with a real Prometheus that is set up as docs/monitoring.md says."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

@@ -1,7 +1,5 @@
 """The example of "Add a feature" in CONTRIBUTING.md works with one new folder and one name in the list."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The commands about pools, usage and addresses, and SIGHUP, with a real daemon."""
 
-from __future__ import annotations
-
 import csv
 import json
 import os

@@ -1,7 +1,5 @@
 """Hosts of two releases work together while a ring is upgraded and downgraded (docs/design/members.md, "Gossip")."""
 
-from __future__ import annotations
-
 import sqlite3
 import sys
 from collections.abc import Iterator

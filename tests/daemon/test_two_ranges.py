@@ -1,7 +1,5 @@
 """Real daemons that serve an IPv4 and an IPv6 range: how they join, survive `kill -9`, and get another range."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import threading

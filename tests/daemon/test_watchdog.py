@@ -1,7 +1,5 @@
 """The daemon notifies the watchdog only while its core answers (docs/operations/service.md)."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Iterator

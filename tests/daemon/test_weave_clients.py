@@ -1,7 +1,5 @@
 """A real daemon answers Weave Net's own clients, and the requests in its manual."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from http.client import HTTPConnection
 

@@ -1,7 +1,5 @@
 """A daemon works with any one feature, and a daemon, the library and the simulator without any."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from ipaddress import ip_address, ip_network

@@ -1,7 +1,5 @@
 """A plugin in this process, and Docker's side of its protocol, byte for byte."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Fixtures for a reconciler in the process of the tests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ sockets. All names have a common prefix, and everything is removed afterwards. W
 all others end too, as in a power cut. What is on the host's disk stays.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

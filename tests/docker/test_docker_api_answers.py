@@ -1,7 +1,5 @@
 """How the answers of Docker's API are read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

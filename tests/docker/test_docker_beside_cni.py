@@ -1,7 +1,5 @@
 """Beside a real Docker, whose policy drops forwarded packets, a container on a veth of its own gets out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 

@@ -1,7 +1,5 @@
 """docs/examples/compose.yaml, with a real Compose, dockerd and ringipam daemon."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

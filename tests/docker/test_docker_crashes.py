@@ -4,8 +4,6 @@ In every case, running containers keep their addresses, no two containers have t
 that are gone are released in the end.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import re

@@ -1,7 +1,5 @@
 """Networks and containers on two hosts, each with a real dockerd and a ringipam daemon."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial

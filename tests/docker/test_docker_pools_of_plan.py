@@ -1,7 +1,5 @@
 """A network of Docker gets its subnet from a pool of the address plan (`--ipam-opt pool=NAME`)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The calls of Docker's IPAM protocol over the plugin's socket, answered by a daemon in this process."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import ip_interface, ip_network
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The calls of Docker's IPAM protocol that request and release pools."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import ip_interface, ip_network
 from pathlib import Path

@@ -4,8 +4,6 @@ A fake API replays the answers of a real engine. A real one would need a swarm, 
 tests with a real dockerd are in the other files of this folder.
 """
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

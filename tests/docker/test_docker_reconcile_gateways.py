@@ -1,7 +1,5 @@
 """Gateways and auxiliary addresses are leased as long as a network of Docker has them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

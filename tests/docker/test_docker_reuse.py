@@ -1,7 +1,5 @@
 """A restarted or recreated container gets its address back, unless that could make a duplicate."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

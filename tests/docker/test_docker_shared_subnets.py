@@ -1,7 +1,5 @@
 """A network with `--subnet` gets a warning while other containers can get addresses in that subnet."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,7 +1,5 @@
 """How a real dockerd and a daemon find each other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Networks with IPv4 and IPv6 on two hosts, each with a real dockerd and a range of either family."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_network
 

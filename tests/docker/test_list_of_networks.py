@@ -1,7 +1,5 @@
 """The program of `ringipam-docker@.service` passes on Docker's list of networks, and nothing else."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

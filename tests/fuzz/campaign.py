@@ -5,8 +5,6 @@ next campaign continues. Inputs that break something stay in tests/fuzz/found/TA
 For targets with a real daemon, the printed seed reproduces a failure.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

@@ -3,8 +3,6 @@
 The plugin uses a real peer with its own ring, as in http_target.py.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

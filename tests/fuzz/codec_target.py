@@ -1,7 +1,5 @@
 """Fuzzes the codec: any bytes are decoded to a message that can be encoded again, or raise PeerError."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 An input is the TOML file and the arguments, separated by zero bytes.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import random

@@ -1,7 +1,5 @@
 """Creates random messages of every kind from their type hints, so that new kinds are covered automatically."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping, Sequence
 from dataclasses import fields, is_dataclass
@@ -62,7 +60,7 @@ class MessageGenerator:
             try:
                 if decode(encode(made)) == made:
                     return made
-            except (PeerError, OverflowError, TypeError, AttributeError, ValueError):
+            except PeerError, OverflowError, TypeError, AttributeError, ValueError:
                 continue  # the codec rejects this combination of values
         raise AssertionError(f"no {kind.__name__} in {TRIES} tries: teach the forge what its fields may hold")
 

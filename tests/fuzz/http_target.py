@@ -3,8 +3,6 @@
 The parser, the routes and the peer with its ring are real. Only the socket is left out.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import sys

@@ -1,7 +1,5 @@
 """A real daemon on loopback for fuzzing from outside, with access to its durable data."""
 
-from __future__ import annotations
-
 import socket
 import sqlite3
 import sys
@@ -50,7 +48,7 @@ class Node:
                 client.shutdown(socket.SHUT_WR)
                 while data := client.recv(65_536):
                     said += data
-            except (ConnectionResetError, BrokenPipeError):
+            except ConnectionResetError, BrokenPipeError:
                 pass  # the daemon closed the connection early
             return said
 

@@ -4,8 +4,6 @@ An input is the number of a world, and frames. Each frame is one byte for the ti
 100 ms, three bytes for the length, and the payload.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Iterator

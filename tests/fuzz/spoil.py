@@ -1,7 +1,5 @@
 """Damages payloads: changes single values, or arbitrary bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any
@@ -26,7 +24,7 @@ def _value_changed(payload: bytes, rng: Random) -> bytes:
     """Replace, repeat, remove or swap values anywhere in the payload."""
     try:
         tree = msgpack.unpackb(payload, strict_map_key=False)
-    except (ValueError, TypeError, msgpack.UnpackException):
+    except ValueError, TypeError, msgpack.UnpackException:
         return _bytes_changed(payload, rng)
     places = _places(tree)
     if not places:

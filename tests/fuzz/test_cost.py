@@ -1,7 +1,5 @@
 """The time and memory for decoding a payload depend on its real size, not on the sizes that it announces."""
 
-from __future__ import annotations
-
 import random
 import sys
 import tracemalloc

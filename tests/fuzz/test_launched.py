@@ -4,8 +4,6 @@ It uses real sockets and a real data directory. FUZZ_EXAMPLES is the number of c
 differ in each run.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

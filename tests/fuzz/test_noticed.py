@@ -1,7 +1,5 @@
 """Each fuzzing target finds planted bugs, one for each property that it checks."""
 
-from __future__ import annotations
-
 import argparse
 import random
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ The requests are made from its OpenAPI document. FUZZ_EXAMPLES is the number of 
 set, they differ in each run.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A short run of every fuzzing target: its seeds, all inputs found by campaigns, and a fixed number of variants."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from importlib import import_module

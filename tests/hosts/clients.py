@@ -4,8 +4,6 @@ The client on the switch finds out how long nobody answers. Those on the hosts f
 as a host that has an address answers its own client, also when it is cut off from all others.
 """
 
-from __future__ import annotations
-
 import os
 import selectors
 import socket

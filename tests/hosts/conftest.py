@@ -1,7 +1,5 @@
 """A fixture that creates hosts in network namespaces."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs a daemon that becomes calm within a second. After SIGUSR1, it writes what it has done to `counts.json`."""
 
-from __future__ import annotations
-
 import json
 import runpy
 import signal

@@ -1,7 +1,5 @@
 """The words with which tests ask real daemons, and wait for them."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

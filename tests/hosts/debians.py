@@ -9,8 +9,6 @@ A root file system takes a minute or two to make. Set RINGIPAM_ROOTS to a direct
 hosts never change a root, so several tests can use it at once. Delete a root to get newer packages.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Network interfaces that ask for an address by DHCP, with busybox and with dhclient."""
 
-from __future__ import annotations
-
 import struct
 import subprocess
 import sys

@@ -4,8 +4,6 @@ The kernel's package is downloaded and unpacked, not installed. The guest has no
 this repository, and cannot change them. `small_machine` has only BusyBox, and the card that its caller gives it.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ All namespaces have a common prefix, and are removed at the end. Only processes 
 their id.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """Makes an image `nginx` from the nginx of this machine, as tests reach no registry."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import tarfile

@@ -1,7 +1,5 @@
 """Containers with routes instead of a bridge, and packets between them."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time

@@ -1,7 +1,5 @@
 """Runs BIRD and FRR on the hosts of a lab."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from contextlib import AbstractContextManager

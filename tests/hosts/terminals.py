@@ -1,7 +1,5 @@
 """Answers the questions of a command on a pseudo-terminal."""
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess

@@ -1,7 +1,5 @@
 """Over TCP, another host can use the API only with the token or a certificate."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A rule that bans single senders or other ports is no closed firewall, neither for DNS nor for the daemon's port."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """`status` and `routes` say so if containers cannot reach each other, and only then."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

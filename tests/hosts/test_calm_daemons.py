@@ -1,7 +1,5 @@
 """Real daemons become calm, and stay so while they are monitored."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Claims of an exact address: on this host or another, outside the range, or without an id."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """On a host without peers that drops forwarded packets, containers of `cni install` have a way out and in."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

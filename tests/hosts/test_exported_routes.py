@@ -1,7 +1,5 @@
 """Routing daemons carry the ranges of hosts across a router: BIRD on one side, FRR on the other."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack

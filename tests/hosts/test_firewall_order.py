@@ -1,7 +1,5 @@
 """Where our calls are among the rules of iptables: behind policy engines and Docker's calls, and one at the end."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Behind today's firewalls, containers reach each other and nobody else does, or `ringipam routes` says why not."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

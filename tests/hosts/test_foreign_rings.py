@@ -1,7 +1,5 @@
 """Two separate rings with the same range refuse each other, and a host can move to the other ring."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

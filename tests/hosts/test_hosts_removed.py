@@ -1,7 +1,5 @@
 """Removal of dead and live hosts: who takes over, and how a host that was alive learns of it (S8 to S10)."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable

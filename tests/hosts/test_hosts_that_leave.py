@@ -1,7 +1,5 @@
 """A host that leaves gives its ranges to heirs, even if it is killed meanwhile, and can join again later (S11)."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

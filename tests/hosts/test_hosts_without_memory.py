@@ -1,7 +1,5 @@
 """A disk that was restored, copied or lost is noticed at the first contact with another host (S12, S13, S23)."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import sqlite3

@@ -1,7 +1,5 @@
 """Podman 6 keeps the bridges of a host apart. They stay so, and a Podman network still works across hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from ipaddress import ip_network
@@ -56,7 +54,7 @@ def test_a_network_crosses_hosts_and_the_bridges_of_a_host_stay_apart(tmp_path: 
         with Client(lab.hosts[0].socket) as first, Client(lab.hosts[1].socket) as second:
             first.create_network("front", ipv6=True)
             until("both hosts know the network", lambda: second.plan()["version"] == first.plan()["version"], WAIT_S)
-            near, far = map(start_containers, lab.hosts, (first, second))
+            near, far = map(start_containers, lab.hosts, (first, second), strict=True)
         for host in lab.hosts:
             until("our rules are there", lambda host=host: "ringipam" in nft(host, "list table inet netavark"), WAIT_S)
 

@@ -1,7 +1,5 @@
 """Hosts join one by one or through a single other host, and two rings never merge."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """If hosts are killed, the others continue to work, and all form one system again afterwards."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 

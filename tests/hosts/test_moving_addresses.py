@@ -1,7 +1,5 @@
 """Addresses that move between hosts: they end by themselves, clients follow them, and foreign claims are heard."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time
@@ -9,7 +7,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 import trio
@@ -29,7 +26,6 @@ from ringipam.model.address import address_text, parse_address, parse_interface
 
 pytestmark = pytest.mark.root
 
-T = TypeVar("T")
 LIFETIME_S = 2
 OURS = (
     *("192.168.77.10/24", "192.168.77.11/32", "10.41.0.10/24", "10.41.0.11/24"),
@@ -50,7 +46,7 @@ class Machine:
     def run(self, *command: str) -> str:
         return run(*self._host.inside, *command)
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         return inside(self._host.namespace, function)
 
 

@@ -1,7 +1,5 @@
 """A host takes no gateway that CNI names before it could ask who has the address (docs/cni.md)."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A lease stays while a veth leads to a namespace with its address, although no process or mount shows that."""
 
-from __future__ import annotations
-
 import json
 import socket
 from pathlib import Path

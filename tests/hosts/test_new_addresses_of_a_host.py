@@ -1,7 +1,5 @@
 """A host issues no address that it has just got itself (docs/safety.md S37)."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

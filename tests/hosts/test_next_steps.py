@@ -1,7 +1,5 @@
 """The commands that messages propose solve the problem, if they are run word for word."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """One real daemon: notes and spellings on the command line, and the calls that vxlan-cni sends to `route-table`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One name has the addresses of all hosts, as with round-robin DNS (S5)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from socket import AF_INET
 

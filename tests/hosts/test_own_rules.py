@@ -1,7 +1,5 @@
 """An administrator's rules decide first. Only defaults are overridden. A rule that cuts the hosts apart is named."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Follows the pages of the manual on one cluster: the results are as shown there, and clients notice nothing."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Operators who change the address plan on two sides of a partition are both told what became of that (V5)."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

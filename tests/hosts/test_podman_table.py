@@ -1,7 +1,5 @@
 """Podman's netavark reads its whole table as JSON, and starts no container if it cannot parse one of our rules."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from functools import partial

@@ -1,7 +1,5 @@
 """Other programs and worker threads of a host, inside a program that handles children and namespaces in its own way."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

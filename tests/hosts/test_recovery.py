@@ -1,7 +1,5 @@
 """A host that comes back with an empty or an old disk has its leases again, and nobody else got them."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import sqlite3

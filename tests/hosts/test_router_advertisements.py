@@ -1,7 +1,5 @@
 """A host that has its IPv6 default route from router advertisements learns how to keep it."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """Containers on different hosts reach each other through kernel routes, without a common bridge."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

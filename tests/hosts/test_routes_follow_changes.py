@@ -1,7 +1,5 @@
 """Routes that follow each change lead every address where routes that are made anew lead it."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A second network beside that of the containers: the default subnet, its routes and its router."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import ip_address, ip_network
 from pathlib import Path

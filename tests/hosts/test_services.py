@@ -1,7 +1,5 @@
 """What our rules do to translated connections, as kube-proxy makes them for Services. No daemon runs."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress

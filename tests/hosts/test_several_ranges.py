@@ -1,7 +1,5 @@
 """With an IPv4 and an IPv6 range, a container gets an address of both or none, even if hosts and links fail."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json
@@ -71,7 +69,7 @@ def test_an_allocation_of_both_families_is_never_half_done_while_links_and_daemo
                     del told[holder]  # the outcome is unknown if the daemon is killed now
                     status, text = host.http("DELETE", f"/v1/leases/{holder}")
                     assert status < 300 or status == 503, text  # 503: it is stopping
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 time.sleep(0.1)  # the daemon was killed
         raise AssertionError("there is always an end")
 

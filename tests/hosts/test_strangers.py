@@ -1,7 +1,5 @@
 """A peer without credentials, or one that sends random data, changes nothing, and the log says why."""
 
-from __future__ import annotations
-
 import random
 import socket
 import subprocess

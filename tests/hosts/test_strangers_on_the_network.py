@@ -1,7 +1,5 @@
 """On real networks, an address that another device uses gets no new holder (docs/operations/other-devices.md)."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

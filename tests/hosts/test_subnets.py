@@ -1,7 +1,5 @@
 """Allocation in several subnets, and the errors if one is full or its owner unreachable."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from ipaddress import ip_interface, ip_network

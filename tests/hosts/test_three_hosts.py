@@ -1,7 +1,5 @@
 """Three hosts share a range: 600 containers, network cuts and their recovery."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

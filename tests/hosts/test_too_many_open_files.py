@@ -1,7 +1,5 @@
 """A daemon that cannot open a file does not conclude that nobody uses an address."""
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

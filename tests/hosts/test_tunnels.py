@@ -1,7 +1,5 @@
 """A ring that was founded with tunnels, in a cloud that drops the addresses of containers."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

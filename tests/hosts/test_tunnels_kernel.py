@@ -1,7 +1,5 @@
 """kernel/wireguard.py works with the WireGuard of a real kernel, also if this machine's kernel has none."""
 
-from __future__ import annotations
-
 import platform
 from pathlib import Path
 

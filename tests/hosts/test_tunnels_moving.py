@@ -1,7 +1,5 @@
 """A tunnel follows a host that gets another address."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rulesets import nft

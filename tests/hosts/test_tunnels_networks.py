@@ -1,7 +1,5 @@
 """Tunnels across routers and NAT, and between hosts with unusual addresses."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """A running ring gets tunnels only on request and only if they work, and nothing is left of them afterwards."""
 
-from __future__ import annotations
-
 import re
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The firewall is opened for containers, and not for other things whose addresses lie in the ranges."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 from collections.abc import Iterator

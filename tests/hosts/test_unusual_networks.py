@@ -1,7 +1,5 @@
 """Hosts with IPv6 only, behind a VPN, or managed from inside the range."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The address of a user outlives the host that issued it, and the next one."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@
 The hosts use the kernel's WireGuard, or else `wireguard-go`, which ends with the lab.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -3,8 +3,6 @@
 Our code runs in a thread that has only CAP_NET_ADMIN. The program `wg` is the witness, and sets up the other end.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The work of a daemon follows changes, not timers. These tests count it, most of them on a clock that jumps."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The driver with a scripted peer and a fake disk: when effects become visible, and which never do."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """The kernel reports each way in which a path comes to lead to something else, so that nothing polls."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Which MAC addresses tell a machine from its clone."""
 
-from __future__ import annotations
-
 from ringipam.kernel.links import Link
 from ringipam.node.hardware import lasting_macs
 

@@ -1,7 +1,5 @@
 """What the daemon changes in the network of its host, with real kernels and firewalls."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The daemon warns of networks that overlap its ranges, as their addresses may be in use."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """One connection, over streams in memory: what it delivers, and how it ends."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from random import Random

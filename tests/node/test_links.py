@@ -1,7 +1,5 @@
 """Links, addresses and namespaces can be set up from any thread or event loop, and nothing is left behind."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import gc

@@ -1,7 +1,5 @@
 """A whole node: the core, a real database and real connections in one trio program."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import shutil

@@ -1,7 +1,5 @@
 """A node searches for other devices also when its peer begins anew: after a reload, a rejoin or a failed commit."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

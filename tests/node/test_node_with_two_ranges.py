@@ -1,7 +1,5 @@
 """A node with an IPv4 and an IPv6 range: one ring, one database, and the same verbs for both."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from ipaddress import IPv4Address, IPv6Address, IPv6Network

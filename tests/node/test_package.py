@@ -1,7 +1,5 @@
 """What `import ringipam` provides, and which modules it must not import."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

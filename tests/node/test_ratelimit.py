@@ -1,7 +1,5 @@
 """The rate limit for log lines that other hosts can cause."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """The parts of a daemon that keep routes and tunnels, with a simulated ring as their node."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

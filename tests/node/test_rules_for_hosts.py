@@ -1,7 +1,5 @@
 """The rules for hosts cost a packet between containers nothing, and their place changes no verdict. No I/O."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """The rules of iptables tell a packet for another container from a packet for the sender itself. No I/O."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 from random import Random
 

@@ -1,7 +1,5 @@
 """Without credentials, only processes of the same user or of root get a link."""
 
-from __future__ import annotations
-
 import logging
 import socket
 import subprocess

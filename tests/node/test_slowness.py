@@ -1,7 +1,5 @@
 """A commit is reported while it is slow, and for a minute after that."""
 
-from __future__ import annotations
-
 import trio
 from trio.testing import MockClock
 

@@ -1,7 +1,5 @@
 """TLS credentials: which nodes trust each other, and what an operator is told if they do not."""
 
-from __future__ import annotations
-
 import ssl
 import stat
 import subprocess

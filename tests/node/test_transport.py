@@ -1,13 +1,10 @@
 """Connections over loopback: listening, dialling, TLS, and what unknown clients cannot do."""
 
-from __future__ import annotations
-
 import logging
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 import trio
@@ -28,7 +25,6 @@ from ringipam.node.transport import Transport, bound_to, open_listeners
 
 HELLO = Hello(2, 2, "host2.77c1", (parse_cidr("10.0.0.0/8"),), "", ":6783", 1, False, 1)
 LARGE = Envelope(bytes(8), Offer(tuple(range(2**62, 2**62 + 9_000))))
-E_ = TypeVar("E_", bound=LinkEvent)
 
 
 class Side:
@@ -47,7 +43,7 @@ class Side:
         self._news.set()
         self._news = trio.Event()
 
-    async def until(self, kind: type[E_], wanted: Callable[[E_], bool] = lambda _: True) -> E_:
+    async def until[E: LinkEvent](self, kind: type[E], wanted: Callable[[E], bool] = lambda _: True) -> E:
         """Return the first event of this kind that `wanted` accepts, as soon as it is delivered."""
         with trio.fail_after(10):
             while True:

@@ -1,7 +1,5 @@
 """Where a tunnel's packets go, with which MTU, and what the operator is told if they do not arrive."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.core.wire.members import Tunnel

@@ -1,7 +1,5 @@
 """Which peers the tunnel's interface gets, against a model of how WireGuard treats prefixes."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

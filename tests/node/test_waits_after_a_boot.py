@@ -1,7 +1,5 @@
 """A real node learns of a reboot and of other hardware, and its service is not ready while it waits."""
 
-from __future__ import annotations
-
 import select
 import socket
 from dataclasses import replace

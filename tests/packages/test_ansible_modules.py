@@ -1,7 +1,5 @@
 """The collection passes ansible-lint, and its modules work in `ansible-playbook` against a ring of two real daemons."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The role and the playbook of docs/ansible.md, over SSH, on clean hosts with Debian 12 and systemd."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

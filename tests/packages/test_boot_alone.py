@@ -1,7 +1,5 @@
 """Containers that start at a boot get their addresses, although the host waits 20 s for members that are off."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

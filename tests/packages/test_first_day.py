@@ -3,8 +3,6 @@
 The hosts have Debian 12 with Docker 20, Debian 13 with Podman 5, or Debian testing with Docker 28 and containerd 2.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

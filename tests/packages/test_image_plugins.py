@@ -1,7 +1,5 @@
 """The standard CNI plugins that the image brings run on any node. Building them needs apt's archives."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Names on two clean hosts with systemd, systemd-resolved, Docker 28, and Podman 5 with aardvark-dns (docs/dns.md)."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The package's script before a removal gives Docker its name servers back (docs/install.md#remove)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -3,8 +3,6 @@
 All tests are in one file, so that one worker builds everything once. They need apt's archives and Python's index.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

@@ -1,7 +1,5 @@
 """The package's script for a purge, with its paths moved into a temporary directory."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A release has one version number, and checksums of its files. test_packages.py tries the builds themselves."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

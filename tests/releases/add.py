@@ -3,8 +3,6 @@
 The programs move over from the release before, as a start. They must pass with the new one.
 """
 
-from __future__ import annotations
-
 import lzma
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 `programs.py COMMIT` runs them with that release itself, to check the programs.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The releases of ringipam. Each has a folder here with its data. The latest also has its source and programs."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -6,8 +6,6 @@ A surface is a tree. Each key continues the text of the one above it: `ringipam 
 that begin with DEMAND are burdens for programs. A later release may have more of all others, but no more of those.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 import inspect

@@ -1,7 +1,5 @@
 """The stored source of a release is that of its commit."""
 
-from __future__ import annotations
-
 import io
 import lzma
 import subprocess

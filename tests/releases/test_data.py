@@ -1,7 +1,5 @@
 """The data of every release serve today's code. The latest release can take them back (docs/operations/upgrade.md)."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -65,7 +63,7 @@ def known_part(found: Any, expected: Any) -> Any:
     if isinstance(found, dict) and isinstance(expected, dict):
         return {key: known_part(value, expected[key]) for key, value in found.items() if key in expected}
     if isinstance(found, list) and isinstance(expected, list) and len(found) == len(expected):
-        return list(map(known_part, found, expected))
+        return list(map(known_part, found, expected, strict=True))
     return found
 
 

@@ -1,7 +1,5 @@
 """The data of release 0.1 opens whole, whatever happens during its migration."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """A password file gives the key that it gave in the release before, so that no upgrade locks a host out."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Programs written for the latest release do the same with today's daemon and library as with their own."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Hosts of releases before the latest are refused. `greeting.bin` is the first frame that such a host has sent."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 from release import HERE, LATEST, RELEASES

@@ -1,7 +1,5 @@
 """Programs written for the release before go on working: today has each command, path, field and function."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

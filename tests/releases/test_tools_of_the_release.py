@@ -1,7 +1,5 @@
 """The commands and the CNI program of the release before work with today's daemon."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Three hosts are upgraded one by one from the latest release, and put back, while clients use them all the time."""
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

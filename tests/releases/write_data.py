@@ -5,8 +5,6 @@ itself shows of them. The hosts know each other by addresses in 127.32.0.0/24, w
 them new endpoints, so that several tests can run at once.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import socket

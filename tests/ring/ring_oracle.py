@@ -1,7 +1,5 @@
 """Hypothesis strategies for small rings, and a simple dictionary of address → claim to compare them with."""
 
-from __future__ import annotations
-
 from random import Random
 
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Two rings have the same fingerprint for a range if and only if they are equal in it."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

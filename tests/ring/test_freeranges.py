@@ -1,7 +1,5 @@
 """`FreeRanges` finds the same blocks as a search through all addresses, but without that search."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st

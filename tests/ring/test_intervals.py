@@ -1,7 +1,5 @@
 """`Intervals` behaves like a Python set of addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Routes to ranges: as few prefixes as possible, and every address reaches the host that has it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import groupby, product
 

@@ -1,7 +1,5 @@
 """Examples for the ring: rules S3 and S19 of safety.md, and cases in which weave's ring failed (reference/weave.md)."""
 
-from __future__ import annotations
-
 import pytest
 from ring_oracle import BASES, joined
 

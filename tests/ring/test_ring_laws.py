@@ -1,7 +1,5 @@
 """Properties of every ring, compared with a simple dictionary of address → claim."""
 
-from __future__ import annotations
-
 from itertools import groupby, pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """How the address range is divided among the founders of a ring."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """`Space` issues and donates the right addresses, compared with a set of free and a dictionary of resting ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import pytest

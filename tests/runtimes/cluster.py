@@ -5,8 +5,6 @@ rights that RBAC gives to their service accounts. Unlike on a cluster made by ku
 themselves are administrators, and there is no DNS.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import sysconfig

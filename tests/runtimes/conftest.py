@@ -1,7 +1,5 @@
 """Fixtures that create whole machines, each with a daemon and what a container runtime needs."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ Only the calls for a pod's sandbox exist here, as the sandbox has the pod's netw
 number, as the few that are needed take less space than a generated module.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Podman and containerd on a machine, used in the same way as by people."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

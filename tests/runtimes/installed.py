@@ -1,7 +1,5 @@
 """Follows docs/kubernetes.md on a cluster, and looks at the result."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode

@@ -6,8 +6,6 @@ the plugins in reverse order for DEL, and turns GC into a DEL for each attachmen
 every answer: a failed plugin must print an error object, and DEL, CHECK, STATUS and GC must print nothing.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ own. Its /etc, /opt and /var are those of this system, with the machine's change
 /run is empty after every boot. When its first process ends, all others end too, as in a power cut.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

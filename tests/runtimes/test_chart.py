@@ -1,7 +1,5 @@
 """What the Helm chart renders without a cluster, and what it refuses. test_kubernetes.py installs it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Containers of `ctr run --cni` get addresses from ringipam, through kills and reboots."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """`cni install` looks at its host: it gives containers the right MTU, and warns of what keeps them from working."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What docs/kubernetes.md says about kubeadm and the range. kubeadm only prints here, and creates no cluster."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

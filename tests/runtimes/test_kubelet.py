@@ -1,7 +1,5 @@
 """Pods get addresses from ringipam through containerd's CRI, which is called as by a kubelet."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """docs/kubernetes.md, followed on a cluster of two nodes: pods, nodes and services reach each other."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

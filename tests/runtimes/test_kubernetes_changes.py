@@ -1,7 +1,5 @@
 """A cluster of real kubelets changes: its nodes go and come, and it moves from an old manifest to the Helm chart."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from itertools import count

@@ -4,8 +4,6 @@ The nodes have their default route on a second card, as with Vagrant. In the clo
 tunnels, and gets them because its last step fails.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode

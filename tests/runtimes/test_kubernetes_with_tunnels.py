@@ -1,7 +1,5 @@
 """The chart with `tunnels: true`, on two nodes whose switch drops foreign addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Every CNI verb in every version, and what the installed plugin prints when libcni executes it."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable, Iterator

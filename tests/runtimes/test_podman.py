@@ -1,7 +1,5 @@
 """Podman's containers get addresses from ringipam, on several hosts, through kills and reboots."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

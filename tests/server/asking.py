@@ -1,7 +1,5 @@
 """A fake node with leases in memory, for tests of the HTTP API. It can refuse or delay its answers."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

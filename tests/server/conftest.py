@@ -1,7 +1,5 @@
 """Fixtures for tests of the HTTP API: a fake node and a client."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A simple HTTP client for tests of the API."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The API over TCP: only clients with a token or certificate are served, and slow clients do not block others."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

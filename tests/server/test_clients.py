@@ -1,7 +1,5 @@
 """Both clients with a real server: the same verbs, the same errors, and no call is repeated that must not be."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

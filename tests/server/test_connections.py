@@ -1,7 +1,5 @@
 """Connections over a real socket are answered in order and limited. A request is withdrawn if its client hangs up."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`/healthz` and `/readyz` of a real node in each of its states (docs/http.md)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

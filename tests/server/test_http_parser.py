@@ -1,7 +1,5 @@
 """The HTTP parser: requests that arrive whole or in pieces, and malformed ones."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The unix socket: who can open it, and that it is replaced only if its daemon is dead."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """The OpenAPI document describes exactly what is served, and the metrics show what was answered."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The JSON API has the documented paths, status codes, error codes and keys (docs/http.md)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

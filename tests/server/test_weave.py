@@ -1,7 +1,5 @@
 """Weave's API, used in the same way as by Weave's own clients (its ipam/http_test.go, scripts and plugins)."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

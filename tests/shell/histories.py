@@ -3,8 +3,6 @@
 `PYTHONPATH=. python tests/shell/histories.py SEED` runs one seed and prints its digest.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections import Counter
@@ -281,7 +279,7 @@ class History:
                     with trio.move_on_after(stays_s):
                         while await stream.receive_some():
                             pass
-        except (OSError, trio.BrokenResourceError):
+        except OSError, trio.BrokenResourceError:
             self.world.marks["a stranger was turned away"] += 1
 
     def _kill(self) -> None:

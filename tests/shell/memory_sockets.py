@@ -4,8 +4,6 @@
 size, and stop at a cut. A connection can break anywhere, even within a frame.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -5,8 +5,6 @@ messages have no delay, every step waits until the system is quiet, and there ar
 each other's leases, as these are sent when a timer fires.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Records the inputs and effects of a driver's Peer and Outbox, which both drivers have in common."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy, deepcopy

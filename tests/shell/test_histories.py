@@ -1,7 +1,5 @@
 """Under random faults, real nodes never lease an address twice, recover, and shut down cleanly."""
 
-from __future__ import annotations
-
 import traceback
 from collections import Counter
 from functools import cache

@@ -1,7 +1,5 @@
 """The watchers of the real runtime find planted bugs. Each test breaks one property."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from ipaddress import ip_address, ip_network

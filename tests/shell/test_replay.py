@@ -1,7 +1,5 @@
 """A seed gives the same run of the real runtime, in one process and in processes with different hash seeds."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A script gives the same answers and the same durable state in the simulator and in the real runtime."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

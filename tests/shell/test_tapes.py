@@ -4,8 +4,6 @@ The runtime's driver replays processes of the simulator, with all its faults, on
 processes of the real runtime, including invalid messages.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress

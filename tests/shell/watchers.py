@@ -1,7 +1,5 @@
 """The properties that real nodes must have: who possesses an address, what is on disk, and what callers are told."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import trio

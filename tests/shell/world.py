@@ -5,8 +5,6 @@ All code of the runtime and the store is the production code. The world replaces
 give identical runs.
 """
 
-from __future__ import annotations
-
 import logging
 import shutil
 import tempfile
@@ -17,7 +15,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from hashlib import blake2b
 from pathlib import Path
-from typing import NoReturn, TypeVar, TypeVarTuple
+from typing import NoReturn
 
 import trio
 from memory_sockets import Network
@@ -38,9 +36,6 @@ from ringipam.node.environment import Environment
 from ringipam.node.node import Node, open_node
 from ringipam.node.store.store import Store
 from ringipam.node.store.writer import Writer, result_of
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 WALL_S = 1_767_225_600
 PORT = 6783
@@ -214,7 +209,7 @@ class InlineWriter(Writer):
         self._chances = 0
         life.world.nursery.start_soon(self._serve)
 
-    def run(self, function: Callable[[], T], done: Callable[[T | StoreError], None]) -> None:
+    def run[T](self, function: Callable[[], T], done: Callable[[T | StoreError], None]) -> None:
         self._waiting.append((function, done))  # type: ignore[arg-type]  # each pair fits together
         self._news.set()
 
@@ -283,7 +278,7 @@ class InlineWriter(Writer):
             await trio.lowlevel.checkpoint()
 
 
-async def inline(function: Callable[[*Ts], T], /, *arguments: *Ts, abandon_on_cancel: bool = False) -> T:
+async def inline[*Ts, T](function: Callable[[*Ts], T], /, *arguments: *Ts, abandon_on_cancel: bool = False) -> T:
     """Replaces `trio.to_thread.run_sync`."""
     await trio.lowlevel.checkpoint_if_cancelled()
     result = function(*arguments)
@@ -529,7 +524,7 @@ class _Critical(logging.Handler):
         self.lines.append(self.format(record))
 
 
-def simulated(seed: int, main: Callable[[trio.Nursery, Path], Awaitable[T]]) -> T:
+def simulated[T](seed: int, main: Callable[[trio.Nursery, Path], Awaitable[T]]) -> T:
     """Run `main(nursery, directory)` deterministically. Afterwards all its tasks, sockets and threads must have
     ended."""
     trio._core._run._ALLOW_DETERMINISTIC_SCHEDULING = True

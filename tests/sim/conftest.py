@@ -1,7 +1,5 @@
 """Fixtures for tests on a broken core."""
 
-from __future__ import annotations
-
 import multiprocessing
 import warnings
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A campaign reports and saves failing runs, resumes from its log, and names situations that it never reached."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The table of what catches the mutants of tier A is complete, and what it names exists."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Every checker catches a mutant on its own, on a few seeds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Ctrl-C and a closed pipe end `ringipam-sim` without a traceback, whenever they come."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The result of delta debugging still fails, and none of its items can be left out."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """A seed gives the same run in every process, with every hash seed and Python version, alone and in a campaign."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Exploration finds no violation in the sound core."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Exploration finds planted bugs by a shortest path."""
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Every kind of fault can be used alone, strikes, and sets its mark. None strikes unless it was chosen."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.core.rng import Rng

@@ -1,7 +1,5 @@
 """With all features in one world, no address has two users, and the checker sees it if one has."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim.commands.mutants import hunt, plan_of, shown

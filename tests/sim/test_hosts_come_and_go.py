@@ -1,7 +1,5 @@
 """Only running hosts count towards the simulator's limit."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

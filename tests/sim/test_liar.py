@@ -1,7 +1,5 @@
 """A hostile member crashes nobody, is named, and costs at most the addresses that it lied about."""
 
-from __future__ import annotations
-
 import pytest
 from support.verbs import submit
 

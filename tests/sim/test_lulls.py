@@ -1,7 +1,5 @@
 """Runs with long pauses, and runs whose hosts become calm within a second."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

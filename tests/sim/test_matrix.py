@@ -1,7 +1,5 @@
 """The matrix covers every pair of levels, and its rows run without a violation."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

@@ -1,7 +1,5 @@
 """A long campaign needs no more memory than a short one."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

@@ -1,7 +1,5 @@
 """Hosts of the release before and of today's code form one ring, and are upgraded and downgraded one by one."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from pathlib import Path
 from typing import Any

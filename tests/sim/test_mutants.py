@@ -1,7 +1,5 @@
 """Every mutant is caught within a few seeds, and afterwards the core is as before."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The simulated network has the faults that its weather names, and simulated clocks can be wrong."""
 
-from __future__ import annotations
-
 from ringipam.core.events import Event, LinkDown, LinkUp, Received
 from ringipam.core.rng import Rng
 from ringipam.core.wire.links import Message, Refused

@@ -5,8 +5,6 @@ holder.
 happens.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from pkgutil import resolve_name

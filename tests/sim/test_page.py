@@ -1,7 +1,5 @@
 """The page of a run is a valid, self-contained file that describes the violation also without JavaScript."""
 
-from __future__ import annotations
-
 import json
 import re
 from html.parser import HTMLParser

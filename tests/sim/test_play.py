@@ -1,7 +1,5 @@
 """`play` runs a user's deployment, and its answer is true."""
 
-from __future__ import annotations
-
 import gc
 import json
 import os

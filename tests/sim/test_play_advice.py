@@ -1,7 +1,5 @@
 """The advice of `play` is enough when a user writes it into the files, and half of its size is not."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

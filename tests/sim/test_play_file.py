@@ -1,7 +1,5 @@
 """The file of a deployment is read as people save it, and a mistake is refused with its line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The forecast for a side of a split comes true when the same file is played with a longer split."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from random import Random

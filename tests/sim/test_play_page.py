@@ -1,7 +1,5 @@
 """The page of `play` in a real browser: it fits each screen, and its labels can be read."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from itertools import combinations

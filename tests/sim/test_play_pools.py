@@ -1,7 +1,5 @@
 """A deployment can have several ranges, networks, and several pools on one host."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import ip_network
 from pathlib import Path

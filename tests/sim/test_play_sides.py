@@ -1,7 +1,5 @@
 """The answer of `play` explains each side of a split: how long its addresses last, or would last."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The strict profile stays within tier A and excuses nothing. The damage profile has one event of tier B."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

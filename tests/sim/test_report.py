@@ -1,7 +1,5 @@
 """A report measures and plots its figures, and resumes after an interruption."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A slice of the campaign passes, and the command line reports runs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

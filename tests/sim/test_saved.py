@@ -1,7 +1,5 @@
 """Saved runs can be loaded again, and other files are refused with an error of one line."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Weave's incidents end well with all checkers on, and a scenario can fail."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The failing seed of a planted bug shrinks to a short run that fails in the same checker and can be replayed."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable

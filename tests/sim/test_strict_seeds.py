@@ -1,7 +1,5 @@
 """Thirty seeds of the strict profile pass. A failure is a bug: CONTRIBUTING.md, "Look at a failing seed"."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Which time-outs `NoSpaceIsTrue` counts as a false lack of space, and what a time-out says during a search."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.verbs import answer, submit

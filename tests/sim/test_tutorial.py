@@ -1,7 +1,5 @@
 """The examples of docs/simulate.md run, and the sample files answer as their comments say."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

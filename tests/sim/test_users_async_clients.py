@@ -1,7 +1,5 @@
 """The `AsyncClient` of the hosts of a `Cluster`, under asyncio and trio."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The cluster for users' own tests."""
 
-from __future__ import annotations
-
 import doctest
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Guests on the hosts of a `Cluster`. tests/features/guests compares the answers with those of real hosts."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A small campaign reaches all special features, and most seeds have none."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """Simulated disks, processes and links behave like real ones wherever safety depends on it."""
 
-from __future__ import annotations
-
 import pytest
 from support.verbs import answer, refusal, submit, until
 

@@ -1,7 +1,5 @@
 """A platform makes and removes networks while its hosts come and go. Afterwards the ring is small and quiet."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

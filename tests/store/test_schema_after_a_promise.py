@@ -1,7 +1,5 @@
 """A host's first promise raises the schema of its database, in the same commit."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests for both stores, the reference in memory and SQLite: the same changes give the same state."""
 
-from __future__ import annotations
-
 import copy
 import ipaddress
 import tempfile

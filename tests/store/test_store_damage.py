@@ -1,7 +1,5 @@
 """A database that is not as ringipam left it is refused and not changed. The error says what to do, in one line."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Committed data survives kills and full disks, failures are reported, and no other user can read the data."""
 
-from __future__ import annotations
-
 import os
 import resource
 import shutil

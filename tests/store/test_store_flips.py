@@ -5,8 +5,6 @@ like one that was torn by a power cut. So there the loaded state may also be an 
 notice (S12).
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """The writer's thread does its jobs in order, answers each of them, and loses none when it stops."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Sequence
 from functools import partial

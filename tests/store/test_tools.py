@@ -1,7 +1,5 @@
 """Backup, check, repair and history: what they find and repair, and that the damaged files are kept."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import stat

@@ -1,7 +1,5 @@
 """Cuts simulated hosts off, takes their disks, and removes them."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import RemovePeers
 from sim.assembly import World
 from support.verbs import answer

@@ -1,7 +1,5 @@
 """Worlds with leased blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """CNI configurations that several tests use."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from calling import IPRANGE

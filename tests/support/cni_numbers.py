@@ -1,7 +1,5 @@
 """Lease numbers for tests of what CNI leaves behind."""
 
-from __future__ import annotations
-
 import trio
 from calling import Host
 

@@ -1,7 +1,5 @@
 """Runs a command against a real daemon."""
 
-from __future__ import annotations
-
 import subprocess
 
 from process import PROGRAM, Daemon

@@ -1,7 +1,5 @@
 """Worlds with a conflict over an address."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import Rejoin, RemovePeers
 from ringipam.api.leases import ClaimAddress, Leased
 from sim.assembly import World

@@ -1,7 +1,5 @@
 """A controller of Ansible with the collection as `make ansible` builds it, and nothing of this machine's settings."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Fills a database, and damages it."""
 
-from __future__ import annotations
-
 import sqlite3
 from datetime import UTC, datetime
 from ipaddress import IPv4Network

@@ -1,7 +1,5 @@
 """Starts a simulated host with another disk."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Worlds in which a host carries leases that another host owns."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import PutTokens
 from ringipam.core.wire.claims import Claim
 from ringipam.core.wire.space import Dispute, Disputed

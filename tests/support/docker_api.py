@@ -1,7 +1,5 @@
 """Plays Docker's API for the tests of the reconciler."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,5 +1,3 @@
 """Pools in the requests of Docker's plugin protocol."""
 
-from __future__ import annotations
-
 POOL = {"AddressSpace": "local", "Pool": "10.32.5.0/24", "SubPool": "", "Options": None, "V6": False}

@@ -1,7 +1,5 @@
 """Bounds for the explorations of the tests."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sim.explore.worlds import BY_NAME, World

@@ -1,7 +1,5 @@
 """Lets a kernel's routes and a tunnel's peers follow one peer, in the steps of the daemon."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ringipam.core.wire.members import Tunnel

@@ -1,7 +1,5 @@
 """Two rings, one of which has a machine."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import AddRange, Apply
 from ringipam.features.machines.requests import AddressMachine, PutMachine
 from ringipam.model.address import parse_cidr

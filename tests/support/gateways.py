@@ -1,7 +1,5 @@
 """Simulated hosts with a bridge and its gateway."""
 
-from __future__ import annotations
-
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate
 from ringipam.core.unleased.address_reports import OWN

@@ -1,7 +1,5 @@
 """Asks simulated hosts for addresses, to see who uses one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ringipam.api.cluster import Apply

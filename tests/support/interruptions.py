@@ -1,7 +1,5 @@
 """Worlds in which a command was interrupted."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import RemovePeers
 from sim.assembly import World
 from support.verbs import cut_off, submit, until

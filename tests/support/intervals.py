@@ -1,7 +1,5 @@
 """Compares intervals with a set of numbers."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from ring_oracle import BASES, SIZE

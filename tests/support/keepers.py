@@ -1,7 +1,5 @@
 """Worlds in which one host keeps a lease from another ring."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from sim.assembly import World
 from support.holders import leased

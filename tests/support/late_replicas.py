@@ -1,7 +1,5 @@
 """Worlds in which a replica is out of reach at first."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.api.cluster import RemovePeers

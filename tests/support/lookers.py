@@ -1,7 +1,5 @@
 """Builds a program for each C library, which prints what that library finds for a name."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

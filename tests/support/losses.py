@@ -1,7 +1,5 @@
 """Lets simulated hosts lose their data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

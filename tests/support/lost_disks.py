@@ -1,7 +1,5 @@
 """Worlds in which a host has lost its disk."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate, Leased
 from sim.assembly import World
 from support.verbs import answer

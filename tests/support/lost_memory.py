@@ -1,7 +1,5 @@
 """Hand-made messages and worlds for hosts with lost or copied data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ringipam.api.views import ShowStatus

@@ -1,7 +1,5 @@
 """Messages of every kind, and their bytes."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Worlds in which replicas are incomplete."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Stored
 from sim.assembly import World

@@ -1,7 +1,5 @@
 """Looks at the pool that an address came from."""
 
-from __future__ import annotations
-
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Pool
 

@@ -1,7 +1,5 @@
 """Worlds in which a host with claims is rebooted without its data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ringipam.api.cluster import Rejoin, RemovePeers

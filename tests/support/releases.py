@@ -1,7 +1,5 @@
 """Leaves a test of a release out if today's code lacks a feature which that release has added."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

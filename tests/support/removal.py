@@ -1,7 +1,5 @@
 """Hand-made messages and peers for the rounds of a removal."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import RemovePeers
 from ringipam.core.events import Effect, Persist
 from ringipam.core.wire.claims import Claim, Segment

@@ -1,7 +1,5 @@
 """Worlds in which a machine was removed."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Leased
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import Lease

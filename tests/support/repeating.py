@@ -1,7 +1,5 @@
 """Runs a command twice, as a script does that is started again."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

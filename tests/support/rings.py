@@ -1,7 +1,5 @@
 """Small simulated rings, and hand-made parts of rings."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import Prime
 from ringipam.api.views import ShowConflicts
 from ringipam.core.wire.claims import Claim, Segment

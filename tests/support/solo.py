@@ -1,7 +1,5 @@
 """Runs a single peer with hand-made messages from others, to test rules that one message can break."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """A simulated network with devices that have no lease."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

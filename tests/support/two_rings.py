@@ -1,7 +1,5 @@
 """Worlds with two rings, one of which is given up."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ringipam.api.cluster import AddRange, Connect, Rejoin

@@ -3,10 +3,8 @@
 The core returns a refusal as a value. These calls raise instead, so that a refused step cannot pass unnoticed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
@@ -17,7 +15,6 @@ if TYPE_CHECKING:  # the fuzzer uses `Solo` without the simulator
     from sim.assembly import World
     from sim.world.requests import Request
 
-E = TypeVar("E", bound=RingIpamError)
 Errors = type[RingIpamError] | tuple[type[RingIpamError], ...]
 
 LIMIT_MS = 20_000
@@ -31,7 +28,7 @@ def accepted(found: Answer, may_fail: Errors = ()) -> Any:
     return found
 
 
-def refused(found: Answer, kind: type[E], words: str = "") -> E:
+def refused[E: RingIpamError](found: Answer, kind: type[E], words: str = "") -> E:
     """Return an answer that is a refusal of this kind, with `words` in its message."""
     assert isinstance(found, kind), f"expected {kind.__name__}, not {found!r}"
     assert words in found.message
@@ -43,7 +40,9 @@ def answer(world: World, host: str, verb: Verb, limit_ms: int = LIMIT_MS, *, may
     return accepted(answer_or_refusal(world, host, verb, limit_ms), may_fail)
 
 
-def refusal(world: World, host: str, verb: Verb, kind: type[E], words: str = "", limit_ms: int = LIMIT_MS) -> E:
+def refusal[E: RingIpamError](
+    world: World, host: str, verb: Verb, kind: type[E], words: str = "", limit_ms: int = LIMIT_MS
+) -> E:
     """Send a request that must be refused with this kind of error, and with `words` in the message."""
     return refused(answer_or_refusal(world, host, verb, limit_ms), kind, words)
 
@@ -116,7 +115,7 @@ class Answering:
     def answer(self, verb: Verb, *, may_fail: Errors = ()) -> Any:
         return accepted(self.answer_or_refusal(verb), may_fail)
 
-    def refusal(self, verb: Verb, kind: type[E], words: str = "") -> E:
+    def refusal[E: RingIpamError](self, verb: Verb, kind: type[E], words: str = "") -> E:
         return refused(self.answer_or_refusal(verb), kind, words)
 
     def warnings(self, about: str = "") -> str:

@@ -1,7 +1,5 @@
 """Runs the watcher against a played container engine."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 

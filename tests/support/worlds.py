@@ -1,7 +1,5 @@
 """Makes simulated clusters, and asks their hosts for leases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Network

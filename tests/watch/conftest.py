@@ -1,7 +1,5 @@
 """Fixtures for the watcher's rules: an engine, leases in memory, and a clock that jumps."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path

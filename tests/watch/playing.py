@@ -1,7 +1,5 @@
 """A fake container engine with its API on a real socket. Its answers have the form of Docker's and Podman's."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

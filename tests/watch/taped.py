@@ -1,7 +1,5 @@
 """A unix socket that answers requests with given bytes, piece by piece, even if they are not valid HTTP."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path

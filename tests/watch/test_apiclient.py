@@ -1,7 +1,5 @@
 """The API client reads what real engines send. Everything else gives an error of one line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

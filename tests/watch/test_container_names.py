@@ -1,7 +1,5 @@
 """The names and the health of an engine's containers are followed for DNS."""
 
-from __future__ import annotations
-
 import trio
 from playing import FakeEngine, event
 

@@ -1,7 +1,5 @@
 """`reconcile` of a node and of both clients, also with more ids than one request can hold."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

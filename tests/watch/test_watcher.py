@@ -1,7 +1,5 @@
 """When the watcher releases leases, and which ones it never releases (docs/watcher.md)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Hosts that were cloned from one image have containers with the same ids. Each has its own addresses (S7)."""
 
-from __future__ import annotations
-
 import trio
 from playing import FakeEngine
 from support.holders import leased

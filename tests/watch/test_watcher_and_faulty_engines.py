@@ -1,7 +1,5 @@
 """The watcher with an engine whose events are missed, or that answers wrongly or not at all (docs/watcher.md)."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

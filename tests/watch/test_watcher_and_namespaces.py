@@ -1,7 +1,5 @@
 """The watcher keeps a lease while one of its addresses is still in a namespace (docs/watcher.md)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import patch
 

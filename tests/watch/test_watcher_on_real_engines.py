@@ -1,7 +1,5 @@
 """A daemon next to a real Docker and a real Podman: addresses are released when their containers end."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

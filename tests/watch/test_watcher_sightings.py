@@ -1,7 +1,5 @@
 """What the watcher remembers in `watched.json`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

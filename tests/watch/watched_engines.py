@@ -1,7 +1,5 @@
 """A real Docker and a real Podman for tests, with their own directories, no network, and an image with only busybox."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

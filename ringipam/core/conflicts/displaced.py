@@ -11,8 +11,6 @@ A rival ends in one of three ways:
 * The other holder is released, and the rival gets its lease back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from sortedcontainers import SortedDict

@@ -5,8 +5,6 @@ fingerprints of ranges, and split the ranges that differ until few tokens are le
 only one fingerprint of the ring and one of the member list. All functions here are pure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

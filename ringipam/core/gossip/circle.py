@@ -1,7 +1,5 @@
 """The circle of peer ids, on which each host follows one other host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from heapq import nsmallest
 

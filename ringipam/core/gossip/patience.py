@@ -12,8 +12,6 @@ A link that breaks ends the last two signs for its member. These two signs never
 virtual addresses or is about to take one (`Membership.grace_ms`).
 """
 
-from __future__ import annotations
-
 LATE_MS = 50
 """Shorter delays of a deadline are usual, and the timeouts cover them."""
 SLOW_MS = 300

@@ -1,7 +1,5 @@
 """Remembers what has arrived lately, so that a copy is recognised. Its memory follows the traffic, not the uptime."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 REMEMBERED_MS = 60_000

@@ -6,8 +6,6 @@ fingerprint is a salted hash of the hashes of its blocks. The hashes are so long
 the same hash.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from hashlib import blake2b

@@ -7,8 +7,6 @@ holder must never get an address that has another holder. table.py makes the cha
 A *stranger* uses an address without a lease (unleased/addresses.py). A *rival* is another lease of the same address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The leases of this host, indexed by number, id and address."""
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Callable, Iterable, Iterator
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """Tells a user who gets no address of the leases that this host still has from before its reboot. It ends none."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 

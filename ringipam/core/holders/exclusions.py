@@ -3,8 +3,6 @@
 Only a claim can lease an excluded address. A holder that had the address before the exclusion keeps it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from ringipam.model.address import Range

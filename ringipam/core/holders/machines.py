@@ -1,7 +1,5 @@
 """Knows the machines, and the subnets in which hosts serve them by DHCP, from the shared documents."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import PutDocument
 from ringipam.core.effects import Effects
 from ringipam.core.members.shared import SharedDocuments

@@ -1,7 +1,5 @@
 """Explains why this host cannot issue an address: for `status`, and for the errors of requests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import cast
 

@@ -4,8 +4,6 @@ A lease must not end while its address is known to be in use: on an interface, b
 `reconcile` must not end the lease of a container that its list could not name. table.py ends the leases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from math import ceil
 

@@ -1,7 +1,5 @@
 """What an operator can do about a silent host that holds up a request."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from ringipam.core.part import Part

@@ -4,8 +4,6 @@ A strict rest gives a host that still uses the address time to object (safety.md
 with its address. So the rest is kept here until the address is back in `Space`, or the time is over.
 """
 
-from __future__ import annotations
-
 from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects

@@ -27,8 +27,6 @@ A *stranger* is a host or device that uses an address without a lease (unleased/
 lease: another holder on this host has its address (conflicts/displaced.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Which holder or pool a request means by a name, and how an operator ends a lease."""
 
-from __future__ import annotations
-
 from ringipam.core.part import Part
 from ringipam.model.lease import ACTIVE, BLOCK, GROUP, Lease, machine_of, spare_pool
 from ringipam.model.machine import MACHINES

@@ -4,8 +4,6 @@ Other peers remember the last position of this history that they heard. A disk t
 position, and neither does a copy of the disk (docs/design/identity.md, "Identity"; safety.md S12, S13).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 

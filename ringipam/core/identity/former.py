@@ -6,8 +6,6 @@ are, and which members were asked for their replicas. recovery/recovery.py does 
 say what has become of the former peers of all hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 

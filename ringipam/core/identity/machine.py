@@ -4,8 +4,6 @@ A restored snapshot begins with a reboot, and a clone has other network cards. T
 with which it was last confirmed. So a restart during the wait for the members does not shorten that wait.
 """
 
-from __future__ import annotations
-
 from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects

@@ -12,8 +12,6 @@ A host that changes to another ring needs no witness, and takes the leases of us
 `rivals` are leases whose addresses have another holder on this host (conflicts/displaced.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ After an error the lease usually stays, and a repeated request gets it. But a ne
 again, unless another request has been told of it meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

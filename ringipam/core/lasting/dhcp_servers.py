@@ -20,8 +20,6 @@ A server's confirmation counts even if its host has not heard all members, and s
 but with their rule no machine could be removed while any host is down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ringipam.core.part import Part

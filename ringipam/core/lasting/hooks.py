@@ -1,7 +1,5 @@
 """What a feature adds to the lasting leases of one class, such as the leases of machines or groups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from ringipam.core.part import Part

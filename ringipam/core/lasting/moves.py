@@ -15,8 +15,6 @@ Two hosts with a link for one address would both deliver its packets, to two cop
 * No guest moves while a member runs the release before, which would neither let it go nor refuse a second move.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ device, unless a MAC address shows that both are the same hardware. The programs
 name. So requests for that name are refused until an operator has seen the clash.
 """
 
-from __future__ import annotations
-
 import shlex
 
 from ringipam.core.part import Part

@@ -12,8 +12,6 @@ fails. A keeper never gives a lease up in favour of another keeper, which could 
 lease, the conflict stays until an operator resolves it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from itertools import chain

@@ -5,8 +5,6 @@ the move itself, and the move that it follows. The owner of the address stores t
 move. So of two hosts that were both told that the guest is free, only one gets it (safety.md S47).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ringipam.core.settings import name_of

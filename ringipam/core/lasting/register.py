@@ -1,7 +1,5 @@
 """The register of lasting leases: who has which address, as far as this host knows. Gossip makes all copies equal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 from itertools import pairwise

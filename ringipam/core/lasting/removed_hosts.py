@@ -7,8 +7,6 @@ When the removed host starts again, the members refuse its changes, and it takes
 leases of addresses that nobody has, as these addresses may be in use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ringipam.core.part import Part

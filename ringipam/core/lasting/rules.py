@@ -26,8 +26,6 @@ Each part of that rule prevents one way to a second holder:
   be in use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ringipam.core.holders.silence import GONE_OR_BACK, who_knows_of_removal

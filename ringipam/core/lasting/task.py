@@ -1,7 +1,5 @@
 """A change of a lasting lease that waits for other hosts (confirmations.py)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

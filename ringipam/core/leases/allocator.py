@@ -14,8 +14,6 @@ The leases of one request are stored in one record, all or none. A caller that h
 lasting lease is not answered before other hosts have confirmed it (lasting/answers.py, S29).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

@@ -4,8 +4,6 @@ A reason that concerns the whole host comes first, and then the first item that 
 at that moment, as an item's state (finding/item.py) is only as new as its last attempt. This file changes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ringipam.api.leases import Allocate, AllocateBlock

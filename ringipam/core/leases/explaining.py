@@ -5,8 +5,6 @@ inquiry checks whether a gateway is unused. Silence must never pass for "free": 
 owner is silent. A wanted address rests on the hosts that were asked, so that their answers stay true (S37).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain

@@ -7,8 +7,6 @@ The issuer does not check that an address is free. So call it only in the step t
 part of that step's record (safety.md S19), and the answer waits until the record is on disk.
 """
 
-from __future__ import annotations
-
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.leases.finding.common import class_of

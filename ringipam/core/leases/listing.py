@@ -1,7 +1,5 @@
 """Lists leases. For `list --cluster` it asks every member, page by page, or a replica host if the member is silent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial

@@ -9,8 +9,6 @@ Three things end a lease without its holder:
 If either form of a lease is safe from one of the three, the combined lease is safe from it too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace

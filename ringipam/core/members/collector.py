@@ -6,8 +6,6 @@ what it has collected to its neighbours. A host without a link to the collector 
 (beats.py). So a batch costs each host one message. Anti-entropy delivers what gets lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ringipam.core.members.beats import Beats

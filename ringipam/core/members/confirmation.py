@@ -7,8 +7,6 @@ know shows that its disk has lost data, and such a peer must never issue again (
 verify`, the wait for known members after a start has no time limit.
 """
 
-from __future__ import annotations
-
 from itertools import filterfalse, islice
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ host may run that long. So such a document is first written again, with the date
 date is a week old. A wrong clock only changes for how long the addresses of a departed host are avoided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ringipam.core.members.kinds import DEPARTED_MS, OF_PEERS, OUTLAST_PEERS, peer_of

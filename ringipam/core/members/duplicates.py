@@ -4,8 +4,6 @@ A link from an earlier start of a linked peer is challenged with a ping. An answ
 each is told of the other. A *clone*, whose data comes from another machine, gives way instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from ringipam.core.events import Close, Send

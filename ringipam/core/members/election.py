@@ -11,8 +11,6 @@ majority of at most N initial hosts must accept, with `seed=…` all hosts that 
 that is an observer has no vote. Its greeting says whether it may still get a ring from elsewhere.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ringipam.core.durable import PutAcceptor, Stored

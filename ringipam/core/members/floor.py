@@ -12,8 +12,6 @@ For example, `pool/red` has the versions 1 and 2, and version 2 is a deletion. W
 document. If version 1 then arrives late, it is ignored. A new pool `red` gets the number 3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ringipam.core import keys

@@ -1,7 +1,5 @@
 """Short hashes with which hosts compare their ring, and the members that they know."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import blake2b
 

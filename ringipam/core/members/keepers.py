@@ -11,8 +11,6 @@ the host that follows the member more closely on a circle ranks first.
 So each side of a split has its own keepers. Without volunteers, all hosts dial the member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from enum import IntEnum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Names the kinds of shared documents that several rooms need. The name of a document begins with its kind."""
 
-from __future__ import annotations
-
 from ringipam.model.machine import DHCP, MACHINES
 from ringipam.model.plan import ABOUT, TOKEN, WHOLE
 

@@ -5,8 +5,6 @@ each host counts a new member as listed in all notes, and asks it until both hav
 as every host would write every note again for each newcomer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 

@@ -4,8 +4,6 @@ A newcomer with many links also takes the members and documents only from its te
 send all of them, and the work of a join would grow with the square of the members.
 """
 
-from __future__ import annotations
-
 from ringipam.core.members.links import Links
 from ringipam.core.members.members import MANY
 from ringipam.core.part import Part

@@ -1,7 +1,5 @@
 """Notices that two running hosts have one name, and tells all hosts by a shared document."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from ringipam.core.members.kinds import NAMESAKES

@@ -1,7 +1,5 @@
 """Finds the peer that an operator names. A peer goes by its id, its host name, or `name.uid-prefix`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from ringipam.core.gossip.membership import Membership

@@ -3,8 +3,6 @@
 The electors of a new ring are always the PEERs that the daemon was launched with (safety.md S5).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ringipam.core import keys

@@ -5,10 +5,7 @@ be in no pool, and open to every request. So each page names its batch, and a ho
 all. If a page is lost, the next comparison finds that the plans differ, and sends a whole batch again.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
-from typing import Generic, TypeVar
 
 from ringipam.core.members.kinds import WITH_PLAN
 from ringipam.core.wire.gossip import Documents, DocumentVersion, Members, Page, Rumour
@@ -18,8 +15,6 @@ PLAN_TOGETHER_MAX = 1_000
 """A message with this many versions stays below the size limit of a frame."""
 BATCHES_MAX = 8
 """How many unfinished batches a host keeps. The batch that has been silent for longest makes room."""
-
-M = TypeVar("M", Members, Rumour)
 
 
 def pages_of(versions: list[DocumentVersion]) -> list[tuple[Documents, Page | None]]:
@@ -38,7 +33,7 @@ def _divided(versions: list[DocumentVersion], size: int) -> list[Documents]:
     return [tuple(versions[at : at + size]) for at in range(0, len(versions), size)]
 
 
-class Batches(Generic[M]):
+class Batches[M: (Members, Rumour)]:
     """The pages that have arrived ahead of the rest of their batch. They may come in any order."""
 
     def __init__(self) -> None:

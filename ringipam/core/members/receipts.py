@@ -7,8 +7,6 @@ with a receipt. Like every message, the receipt leaves its host only after the c
 A host that does not know a kind of document stores it, but does not act on it. Such a host never counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable
 from functools import partial
 from typing import NamedTuple

@@ -10,8 +10,6 @@ While it is listed, a member is granted nothing, and the filters of the other ho
 members can strike themselves off at the same time. So the versions of a note are merged, and none wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from itertools import islice

@@ -8,8 +8,6 @@ An error for lack of space must be true. So a donor counts as exhausted for a re
 request came, and has gained no part of the range since (safety.md S17).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial

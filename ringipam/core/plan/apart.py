@@ -1,7 +1,5 @@
 """Reads which Docker networks and tenants are apart, for the features that follow that. The core itself does not."""
 
-from __future__ import annotations
-
 from ringipam.core.members.told import told, told_version
 from ringipam.core.state import State
 from ringipam.model.apart import DOCUMENTS, OF_DOCKER, TENANTS, Apart, docker_names, is_apart, subnets_of_tenants

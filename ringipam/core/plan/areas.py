@@ -5,8 +5,6 @@ sum has these 32 twice. But the ring names one owner for each address. So the fi
 it owns. Then no sum exceeds the area, however old its parts are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Says whether the groups, gateways and pools of an address plan may use their addresses (safety.md S33, S37)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ringipam.core.holders.holders import is_no_router

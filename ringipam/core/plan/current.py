@@ -3,8 +3,6 @@
 Only a document that has changed is decoded again. The pools are set once for all documents that arrive together (S40).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import convert

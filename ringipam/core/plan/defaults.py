@@ -5,8 +5,6 @@ network wants this. But it is a surprise if the range was in use. So this host s
 when it first passes over a range. It warns until the containers up to that lease have left the range.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ringipam.api.defaults import Preferred, ShowPreferred

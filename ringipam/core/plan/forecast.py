@@ -6,8 +6,6 @@ third, or in two. The periods are the last hour, for slow growth, and the last m
 Containers that come and go make the count swing, so growth beside a burst must also exceed these swings.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Sequence
 from itertools import pairwise

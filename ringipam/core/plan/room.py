@@ -4,8 +4,6 @@ Release 0.6 reads only 256 pools, and would issue the addresses of the others to
 once no member can run that release any more (members/forgetting.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

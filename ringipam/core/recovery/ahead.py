@@ -4,8 +4,6 @@ Replicas contain no grants and no lasting leases, and gossip would bring both se
 have put a lease from an old replica back into use, or dropped a lease whose address was granted back (safety.md S27).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 

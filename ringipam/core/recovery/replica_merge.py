@@ -12,8 +12,6 @@ recovery.py fetches the replicas and changes the table. This file only answers i
 A lease whose holder may still use the address must never be dropped silently.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import NamedTuple

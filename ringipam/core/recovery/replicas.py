@@ -3,8 +3,6 @@
 See docs/design/recovery.md, "Replicas".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from msgspec import convert

@@ -4,8 +4,6 @@ Rings that are equal in a range have the same fingerprint there, whatever they c
 own salt, so that two rings with the same fingerprint by chance are told apart in the next exchange (safety.md S21).
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 from ringipam.core.ring.ring import Ring

@@ -1,7 +1,5 @@
 """A set of free addresses that finds whole aligned blocks quickly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from sortedcontainers import SortedList

@@ -1,7 +1,5 @@
 """A set of addresses, stored as ranges. A free /64 is one entry."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 

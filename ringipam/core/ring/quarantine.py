@@ -3,8 +3,6 @@
 During the rest, ARP and DNS entries of the last holder can expire (docs/design/leases.md, "Leases").
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice

@@ -8,8 +8,6 @@ Only the owner raises the version of a claim, and a claim with a higher epoch be
 peers, two different claims to one address never have the same epoch and version. A join reports such a tie.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -160,7 +158,7 @@ class Ring:
 
     def segments(self, lo: int | None = None, hi: int | None = None) -> Iterator[Segment]:
         """Return the segments that make up `[lo, hi)`. A join during the iteration does not affect them."""
-        return map(Segment, *self._segment_columns(lo, hi))
+        return map(Segment, *self._segment_columns(lo, hi), strict=False)
 
     def _segment_columns(self, lo: int | None, hi: int | None) -> tuple[list[int], list[int], list[Claim]]:
         """Return the starts, ends and claims of the segments in `[lo, hi)` as three lists."""

@@ -4,8 +4,6 @@ All functions are deterministic, so every founder computes the same shares from 
 "Starting a ring").
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import gcd
 

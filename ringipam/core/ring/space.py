@@ -5,8 +5,6 @@
 A resting address is chosen only if no address is free. An address in a strict rest is never chosen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 

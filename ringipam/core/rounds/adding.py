@@ -1,7 +1,5 @@
 """Knows which ranges a coordinator may have added, from the shared documents that pledges.py writes."""
 
-from __future__ import annotations
-
 from ringipam.core.members.kinds import ADDING
 from ringipam.core.members.members import Members
 from ringipam.core.members.shared import SharedDocuments

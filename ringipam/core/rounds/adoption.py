@@ -13,8 +13,6 @@ A replica can be old, and then brings back a lease that has ended. That only was
 never replace a lease that a remaining member has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace

@@ -9,8 +9,6 @@ address that is still in use. After a restart, it continues by itself.
 Both sides of the protocol are here (docs/design/rounds.md, "Leaving and removal"; safety.md S11).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, islice

@@ -7,8 +7,6 @@ or answer from data that may be old.
 After a round that adds a range, the coordinator withholds its part until another member has stored the outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ringipam.core.durable import DropRound, PutRound, Round, Stored

@@ -1,7 +1,5 @@
 """Checks requests for a round, and explains what a removal would do and why it needs `--off`. It changes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ringipam.api.cluster import RemovalReport, RemovePeers, TargetReport

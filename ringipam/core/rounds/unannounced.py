@@ -8,8 +8,6 @@ on. So after a restart, the coordinator issues none of the addresses that it too
 * An operator removes another host here.
 """
 
-from __future__ import annotations
-
 from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.part import Part

@@ -3,8 +3,6 @@
 The document maps each use (`OWN`, `TALKS`, ...) to its addresses. Other hosts read these texts, so they never change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from msgspec import DecodeError, ValidationError, json
@@ -68,6 +66,6 @@ def read_needs(content: str) -> dict[int, str]:
                 start = parse_address(first)
                 end = min(parse_address(last or first) + 1, start + COUNT_MAX - len(needs))
                 needs |= dict.fromkeys(range(start, end), use)
-    except (DecodeError, ValidationError, RequestError):
+    except DecodeError, ValidationError, RequestError:
         return {}
     return needs

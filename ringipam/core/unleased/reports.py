@@ -1,7 +1,5 @@
 """Keeps what the hosts report about addresses on their interfaces, in the shared documents `needs/` and `twice/`."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from hashlib import blake2b
 

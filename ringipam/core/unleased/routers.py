@@ -4,8 +4,6 @@ Such a router gets no lease, so an ADD needs no other host, and an operator can 
 writes the document `router/ADDRESS`. The document stays, as the router outlives the containers and their host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

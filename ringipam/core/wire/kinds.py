@@ -4,8 +4,6 @@ The reader decodes one scalar or one array header at a time. So the kinds limit 
 length is checked before it is used, and a hostile message of many nested arrays costs nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from operator import attrgetter

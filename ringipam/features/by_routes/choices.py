@@ -1,7 +1,5 @@
 """Decides where an address that is unique by routes may come from, and how long to wait. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 

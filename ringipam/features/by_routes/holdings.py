@@ -16,8 +16,6 @@ So does any lease whose routes were gone without a reboot, as its container may 
 A claim that has its routes back is *refused* while a member has the address too. Its lease names such members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import partial

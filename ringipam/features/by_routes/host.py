@@ -4,8 +4,6 @@ The kernel's routing table says what is taken. The core decides which of two hos
 (core/holders/kinds/routed.py), and `holdings` keeps the leases and routes of this host in agreement.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -154,7 +152,7 @@ class ByRoutesAsker:
     async def _end(self, verb: Release | Reconcile) -> Answer:
         try:
             answer = await self._asker.ask(verb)
-        except (StoreError, trio.Cancelled):  # it may be stored all the same
+        except StoreError, trio.Cancelled:  # it may be stored all the same
             self.holdings.note_failed_release(verb.id if isinstance(verb, Release) else None)
             raise
         assert isinstance(answer, LeaseList)

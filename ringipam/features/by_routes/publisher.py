@@ -1,7 +1,5 @@
 """Takes an address by publishing its route and ticket, and withdraws both (docs/edge.md)."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Collection, Iterable, Mapping

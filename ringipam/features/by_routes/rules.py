@@ -1,7 +1,5 @@
 """Stores the leases of addresses that are unique by routes. The ring does not decide about them."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from ringipam.api.leases import Allocate, Leased

@@ -1,7 +1,5 @@
 """Reads and changes the kernel's routes to single addresses, and follows the tickets among them."""
 
-from __future__ import annotations
-
 import random
 import secrets
 import socket

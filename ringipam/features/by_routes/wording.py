@@ -1,7 +1,5 @@
 """The warnings and errors about addresses that are unique by routes (docs/operations/warnings.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from ringipam.kernel.routes import METRIC

@@ -1,7 +1,5 @@
 """Decides what a question gets: an answer with our names, or a turn at the upstream servers."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Sequence

@@ -11,8 +11,6 @@ subscriber, the *witness*, is reminded until it has confirmed the latest version
 A host of release 0.6 cannot subscribe. It polls, and gets the changes for a while after each question.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

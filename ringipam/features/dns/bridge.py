@@ -11,8 +11,6 @@ once Docker has run with another subnet. `restore_file` is the first step of a d
 An interrupted command leaves at most a lease that Docker does not use, and either command can be repeated.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -1,7 +1,5 @@
 """The commands `dns list`, `dns connect-docker` and `dns disconnect-docker`."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from typing import TYPE_CHECKING
 

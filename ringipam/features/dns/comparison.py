@@ -8,8 +8,6 @@ If some hosts have a version and others lack it, one of these others is next to 
 every loss. The publisher sees to it that at least one host has the version (audience.py).
 """
 
-from __future__ import annotations
-
 from ringipam.core.part import Messages, Part
 from ringipam.core.peer import Peer
 from ringipam.features.dns.audience import Audience

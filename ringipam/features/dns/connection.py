@@ -1,7 +1,5 @@
 """A client's TCP connection. It can have several open questions, whose answers leave in any order (RFC 7766)."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 
@@ -36,7 +34,7 @@ class Connection:
             with trio.fail_after(IDLE_S):
                 async with self._sending:
                     await send_message(self._stream, answer)
-        except (trio.BrokenResourceError, trio.TooSlowError):
+        except trio.BrokenResourceError, trio.TooSlowError:
             self._scope.cancel()
         self._unanswered -= 1
         self._receiving.deadline = self._idle_deadline()

@@ -1,7 +1,5 @@
 """Finds the networks of Docker whose containers cannot reach our server."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What `connect-docker` tells the daemon, which may not be allowed to read Docker's own file."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ musl asks all servers at once, and believes the first answer. So containers get 
 cannot reach it. A server that is already in the list stays, until the operator says otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Follows how Docker is connected to DNS on this host, and warns of what is missing."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

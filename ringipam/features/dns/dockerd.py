@@ -1,7 +1,5 @@
 """The configuration of Docker's daemon: its file `daemon.json`, and its flags."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

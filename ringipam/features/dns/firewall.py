@@ -1,7 +1,5 @@
 """Tells whether this host's firewall may drop the questions of containers, and how to let them pass."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from contextlib import suppress

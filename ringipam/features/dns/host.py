@@ -1,7 +1,5 @@
 """Runs the DNS server, and tells the core what container engines call their containers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The records of all hosts, by their host, their name and their address."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from ringipam.features.dns.messages import Record

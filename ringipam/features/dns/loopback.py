@@ -1,7 +1,5 @@
 """Keeps the server's address on `lo`. NetworkManager, for one, deletes the addresses of other programs there."""
 
-from __future__ import annotations
-
 import trio
 
 from ringipam.features.dns.sockets import ADDED

@@ -4,8 +4,6 @@ A name such as `web` or `api.shop` is relative to the domain. One with a final d
 only if it lies inside the domain. The host that publishes a name need not know the domain.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Lets requests for addresses go before DNS questions, as both share one core."""
 
-from __future__ import annotations
-
 import time
 
 import trio

@@ -1,7 +1,5 @@
 """The name servers and search domains of this host (resolv.conf(5)), also behind systemd-resolved."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Collection, Iterable, Iterator

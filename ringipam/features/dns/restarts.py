@@ -1,7 +1,5 @@
 """Notices that a member without a link may have restarted. A member with a link shows that by a new link."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ringipam.core.part import Messages, Part

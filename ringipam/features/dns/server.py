@@ -7,8 +7,6 @@ still in the sockets is for the next daemon.
 Each limit is divided among the askers (shares.py), so one guest cannot take the server from the others.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from collections import Counter

@@ -4,8 +4,6 @@ An asker gets another place only while it has fewer than are free. Of 256 places
 85 each. The rest stays free for askers that have few.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Opens the sockets of the DNS server. systemd keeps them during a restart, so questions wait in the kernel."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Waits for a daemon that was started a moment ago, and has no socket yet."""
 
-from __future__ import annotations
-
 import socket
 import time
 from contextlib import suppress

@@ -14,8 +14,6 @@ A member often stays silent because it is overloaded. So each further question w
 neighbours of a dense mesh.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ringipam.core.members.routing import LINKED_WANTED

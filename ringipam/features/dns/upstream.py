@@ -3,8 +3,6 @@
 A server that lets a query wait, and answers no other meanwhile, is silent. It is asked last until it answers a probe.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """The calls for names of Weave Net's router, so that its clients work unchanged (docs/http.md)."""
 
-from __future__ import annotations
-
 from functools import partial
 from http import HTTPStatus
 from urllib.parse import parse_qs

@@ -1,7 +1,5 @@
 """Reads queries and writes answers in the format of RFC 1035. A library's objects would cost ten times as much."""
 
-from __future__ import annotations
-
 import struct
 from contextlib import suppress
 from typing import NamedTuple
@@ -135,7 +133,7 @@ def read_question(query: bytes) -> Question | None:
             if not owner and its_kind == OPT:
                 edns_bytes = min(max(payload, PLAIN_BYTES), EDNS_BYTES)
                 version = its_version
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         return None
     if questions != 1 or at - HEADER_BYTES >= NAME_BYTES_MAX:
         return None

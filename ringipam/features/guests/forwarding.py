@@ -3,8 +3,6 @@
 The kernel has one switch for all interfaces. Like that switch, the note holds until the next boot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Keeps the table of the guests' rules. It observes the ring and the host, and table.py says what follows from that."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import ExitStack, suppress
 from math import inf

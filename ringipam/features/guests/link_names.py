@@ -4,8 +4,6 @@ A link is named after its first lease. Its further leases were admitted together
 of the link. So the admissions, and the links at the start, tell all names that the link of a lease can have.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from ringipam.kernel import guests

@@ -6,8 +6,6 @@ The kernel has told of a change before the call that made it returns. So an admi
 the ports of the last holder of its address have ended.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection
 from contextlib import ExitStack, suppress

@@ -8,8 +8,6 @@ the host's loopback to the guest after a flush of the rules. So such a packet ha
 routed.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Iterator
 

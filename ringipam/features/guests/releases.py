@@ -6,8 +6,6 @@ user's or machine's lease on another host, and leases that `leave` or `rejoin` d
 links that are being made meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial

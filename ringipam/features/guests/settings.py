@@ -1,7 +1,5 @@
 """Names the settings of the kernel that cut off guests, and the pods of `ptp`, which have the same kind of link."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

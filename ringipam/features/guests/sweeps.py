@@ -4,8 +4,6 @@ One loop does all sweeps, in a worker thread. Docker deletes only the connection
 and leaves those that it has masqueraded.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Collection, Coroutine, Iterable

@@ -12,8 +12,6 @@ Nothing is stored. After a start every address is doubtful, until a *survey* of 
 connections. Those that rest here become due. So do the free ones, but they are swept only for a new holder or owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from math import inf
 

@@ -7,8 +7,6 @@ A release waits for the wirings of its leases, and so finds their links. If a le
 looked for until the mark has vanished, and once more. The kernel removes the mark however the call ends.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Compares what was found with the cluster, and decides what each entry becomes. It changes nothing."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import Counter

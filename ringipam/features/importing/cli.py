@@ -1,7 +1,5 @@
 """The commands `import` and `hand-back`."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from argparse import ArgumentTypeError, Namespace

@@ -1,7 +1,5 @@
 """The cluster as an import or a hand-back sees it, and the parts of its address plan that matter to them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 

@@ -1,14 +1,12 @@
 """What was read from a file, in the same form for every format."""
 
-from __future__ import annotations
-
 import json
 import re
 import unicodedata
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby, islice
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec import Struct, ValidationError, convert
 
@@ -16,8 +14,6 @@ from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, parse_address, parse_interface
 from ringipam.model.lease import STATIC
 from ringipam.model.public import NO_LABELS
-
-T = TypeVar("T")
 
 ROWS_MAX = 200_000
 RUNS_MAX = 40
@@ -191,7 +187,7 @@ def parse_mask(text: str) -> int:
     raise RequestError(f"not a prefix length or a mask: {text[:80]!r}")
 
 
-def parse_json(text: str, name: str, kind: type[T], advice: str) -> T:
+def parse_json[T](text: str, name: str, kind: type[T], advice: str) -> T:
     """Raises RequestError, with the line if the syntax is wrong."""
     try:
         return convert(json.loads(text), kind)

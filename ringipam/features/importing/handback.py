@@ -1,7 +1,5 @@
 """Decides which addresses host-local must not issue when it takes over the networks of this host."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ ranges. The owner grants one as it grants a block: if all of it is free, and it 
 claim asks for its own address.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from ringipam.core.durable import Stored

@@ -1,7 +1,5 @@
 """Finds the subnets that contain an address, in a time that does not depend on their number."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ringipam.model.address import Cidr, enclosing, family_of

@@ -9,13 +9,11 @@ Pools, groups and machines are shared by name, so deleting one also deletes what
 They are undone only if all hosts answer, and a pool only if nobody else has begun to use it.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from msgspec import json
 from sortedcontainers import SortedDict
@@ -37,7 +35,6 @@ from ringipam.terminal.output import warn
 if TYPE_CHECKING:
     from ringipam import Client
 
-T = TypeVar("T")
 
 BATCH = 500
 """Few enough for one request even if the network is searched for each address."""
@@ -269,7 +266,7 @@ def _in_order(steps: Sequence[Step]) -> tuple[list[Step], ...]:
 
 
 @contextmanager
-def _unless_refused(begun: dict[str, T], new: dict[str, T]) -> Iterator[None]:
+def _unless_refused[T](begun: dict[str, T], new: dict[str, T]) -> Iterator[None]:
     begun.update(new)
     try:
         yield
@@ -359,7 +356,7 @@ def _is_as_made(settings: dict[str, object], made: dict[str, object] | None) -> 
     return made is not None and all(settings.get(key) == made.get(key) for key in ("cidr", "managed", "addresses"))
 
 
-def _batches(items: Sequence[T], title: str) -> Iterator[tuple[int, Sequence[T]]]:
+def _batches[T](items: Sequence[T], title: str) -> Iterator[tuple[int, Sequence[T]]]:
     """Yield parts that fit into a request, each with the index of its first item. Shows progress on a terminal."""
     with tqdm(desc=title, total=len(items), unit="", disable=None, leave=False, delay=0.5) as progress:
         start = 0

@@ -1,7 +1,5 @@
 """The command `machine`: add, address, attach, detach, list and remove machines."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Callable
 from functools import partial

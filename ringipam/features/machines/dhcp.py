@@ -3,8 +3,6 @@
 Other hosts wait for that before they answer a user, and before an address can get another MAC address (safety.md S30).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial

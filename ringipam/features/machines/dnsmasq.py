@@ -3,8 +3,6 @@
 dnsmasq reads a new file before the next packet, but forgets what it has read only after SIGHUP.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -1,7 +1,5 @@
 """Makes the DHCP server of this host offer what the core says, and tells the core when it does (docs/machines.md)."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

@@ -5,8 +5,6 @@ to another interface while the server offers it. This host may also have missed 
 knew, so it then compares the lasting leases. Members are asked as in anti-entropy, which every release answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from msgspec import json

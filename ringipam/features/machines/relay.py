@@ -1,7 +1,5 @@
 """Asks the DHCP server of this host what it offers, as a relay does for its clients (RFC 2131, RFC 1542)."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -3,12 +3,9 @@
 A machine's own addresses are lasting leases, so they survive the loss of any host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import islice
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -55,8 +52,6 @@ CHECK_MS = 100
 CHANGE_MS = 10_000
 """How long DHCP servers may take to learn of another MAC address."""
 
-Named = TypeVar("Named", PutMachine, AddressMachine, AssociateMachine, RemoveMachine)
-
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
     notice = Notice(peer.state, stored)
@@ -85,7 +80,9 @@ class Machines(Part):
             ShowMachines: self._show,
         }
 
-    def _named(self, handle: Callable[[int, Named], None], request: int, verb: Named) -> None:
+    def _named[Named: (PutMachine, AddressMachine, AssociateMachine, RemoveMachine)](
+        self, handle: Callable[[int, Named], None], request: int, verb: Named
+    ) -> None:
         """Handle a request with the name of its machine as that was added."""
         meant = holder_to_end if isinstance(verb, RemoveMachine) else holder_meant
         handle(request, replace(verb, name=meant(self, machine_id(verb.name)).removeprefix("machine:")))

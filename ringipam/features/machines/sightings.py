@@ -1,7 +1,5 @@
 """Finds out which addresses of users and machines are in use, so that `list --by` shows the others."""
 
-from __future__ import annotations
-
 import trio
 
 from ringipam.features.machines.requests import NoteUse

@@ -1,7 +1,5 @@
 """Keeps the sets up to date with their documents, and tells the rest of the host which name an address has."""
 
-from __future__ import annotations
-
 from shlex import quote
 
 from ringipam.core.ring.intervals import difference, merged

@@ -1,7 +1,5 @@
 """The commands `names add`, `names lease`, `names claim`, `names list` and `names remove`."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Callable
 from typing import TYPE_CHECKING

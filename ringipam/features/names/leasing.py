@@ -1,7 +1,5 @@
 """Leases a name by leasing its address. No other host is asked about the name."""
 
-from __future__ import annotations
-
 from shlex import quote
 
 from ringipam.api.leases import Allocate, ClaimAddress, LeaseReport

@@ -5,8 +5,6 @@
 (1000, 'web-007', 42)
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from math import prod

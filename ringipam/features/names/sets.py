@@ -1,7 +1,5 @@
 """The sets of names, as the shared documents `names/SET` have them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cached_property
 from typing import Literal
@@ -96,5 +94,5 @@ def _read(name: str, content: str) -> NameSet | None:
         return NameSet(
             name, parse_pattern(document.pattern), parse_subnet(document.cidr), document.state, document.was_active
         )
-    except (DecodeError, RequestError):  # it is deleted, or no correct host has written it
+    except DecodeError, RequestError:  # it is deleted, or no correct host has written it
         return None

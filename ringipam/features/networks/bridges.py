@@ -5,8 +5,6 @@ Its containers then look for every member on their own bridge. So the host answe
 ARP).
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import trio

@@ -3,8 +3,6 @@
 The search starts at a hash of the name, so hosts that create one name at once agree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterator, Sequence
 from hashlib import blake2b
 from itertools import chain

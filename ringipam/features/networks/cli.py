@@ -1,7 +1,5 @@
 """The commands `network create`, `network list` and `network remove`."""
 
-from __future__ import annotations
-
 import time
 from argparse import ArgumentTypeError, Namespace
 

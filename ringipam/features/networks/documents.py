@@ -1,7 +1,5 @@
 """What the parts share: the documents of a network, its report, and when they may be changed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 

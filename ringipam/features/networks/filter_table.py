@@ -4,8 +4,6 @@ A network comes or goes by a few elements. The whole table is written only if it
 program has touched it. Either change is one transaction, so no packet meets a part of a filter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import ExitStack, suppress
 

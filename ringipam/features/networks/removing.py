@@ -6,8 +6,6 @@ possess all of the network. While a member may run release 0.6, all hosts must a
 A creation that was interrupted leaves closed pools and no table. They count as a network without subnets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 

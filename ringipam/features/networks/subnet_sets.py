@@ -5,8 +5,6 @@ element 10.32.16.0 of `subnets4_20`. The kernel hashes such sets. So neither a p
 beside thousands of other networks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv6Address
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Whole Node objects are large, so it asks for a table or for the metadata only ("
 of Kubernetes). All calls block, and run in a thread.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import ssl
@@ -14,7 +12,7 @@ from hashlib import sha256
 from http import HTTPStatus
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 from urllib.parse import urlencode
 
 from msgspec import DecodeError, Struct, field, json
@@ -22,8 +20,6 @@ from msgspec import DecodeError, Struct, field, json
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_address
 from ringipam.model.config import format_endpoint, parse_endpoint, peer_endpoint
-
-T = TypeVar("T")
 
 TIMEOUT_S = 10.0
 BODY_SIZE_MAX = 64 << 20
@@ -79,7 +75,7 @@ class ApiServer:
         host, port = (os.environ.get(f"KUBERNETES_SERVICE_{name}", "") for name in ("HOST", "PORT"))
         try:
             self.address = peer_endpoint(format_endpoint(host, int(port)))
-        except (ValueError, RequestError):
+        except ValueError, RequestError:
             raise RequestError(
                 "the --kubernetes options need the address of the API server in KUBERNETES_SERVICE_HOST and"
                 " KUBERNETES_SERVICE_PORT, as a pod has it"
@@ -116,7 +112,7 @@ class ApiServer:
             raise ApiServerError("it lists no Node")
         return Uids(sha256(authority).hexdigest()[:16], {item.metadata.name: item.metadata.uid for item in items})
 
-    def _list(self, authority: bytes, form: str, kind: type[T], query: dict[str, str]) -> T:
+    def _list[T](self, authority: bytes, form: str, kind: type[T], query: dict[str, str]) -> T:
         token = self._read("token").strip()  # for each request, as the kubelet replaces it
         if not re.fullmatch(rb"[!-~]+", token):
             raise ApiServerError(f"{self._account / 'token'} does not contain a token")
@@ -161,7 +157,7 @@ class ApiServer:
 def _reason(body: bytes) -> str:
     try:
         return f": {_line(json.decode(body, type=_Status).message)}"
-    except (DecodeError, UnicodeError):
+    except DecodeError, UnicodeError:
         return ""
 
 

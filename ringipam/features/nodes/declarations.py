@@ -8,8 +8,6 @@ A peer also declares whether it has leases that were made by hand. Replicas coul
 often deletes a host together with the hosts that have its replicas.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from msgspec import DecodeError, Struct, json

@@ -4,8 +4,6 @@ A seed without a ring dials all Nodes: any of them may have an older ring, and t
 (safety.md S25). Any other host needs only some links, as gossip then names the members.
 """
 
-from __future__ import annotations
-
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of

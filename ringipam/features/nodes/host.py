@@ -1,13 +1,10 @@
 """Asks the API server for Nodes, tells the core the answers, and starts the removals that the core has decided."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from operator import attrgetter
-from typing import TypeVar
 
 import trio
 
@@ -19,7 +16,6 @@ from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.workers import in_worker
 from ringipam.model.config import format_endpoint, parse_endpoint
 
-T = TypeVar("T")
 Step = Callable[[], Awaitable[float]]
 """Does some work, and returns the seconds until it is due again."""
 
@@ -108,7 +104,7 @@ class _Nodes:
         return LOOK_S
 
 
-async def _in_thread(call: Callable[[], T]) -> T:
+async def _in_thread[T](call: Callable[[], T]) -> T:
     with trio.move_on_after(3 * TIMEOUT_S):  # the timeout of a socket begins anew with each byte
         return await in_worker(call, abandon_on_cancel=True)
     raise ApiServerError("timed out")

@@ -11,8 +11,6 @@ agree, and any member that has a link to a target prevents the removal (safety.m
 that they act are as harmless as two operators.
 """
 
-from __future__ import annotations
-
 from ringipam.api.cluster import RemovePeers
 from ringipam.core.members.unheard import unheard_ms
 from ringipam.core.part import Part, Verbs

@@ -1,7 +1,5 @@
 """Counts the addresses of a block in at most 1,024 cells, for the map. Each host counts its own leases."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Counts containers apart from the addresses in blocks, which are leased as a whole."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 

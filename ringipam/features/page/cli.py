@@ -1,7 +1,5 @@
 """The command `open`, which shows the page in a browser."""
 
-from __future__ import annotations
-
 import os
 import socket
 from argparse import Namespace

@@ -5,8 +5,6 @@ some of its neighbours, and answers again if one of them stays silent. All open 
 Nothing that is learned here is used for anything but the page.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

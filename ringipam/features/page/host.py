@@ -1,7 +1,5 @@
 """Serves the files of the page, and what only the daemon knows: its log, and its address."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 import socket

@@ -1,7 +1,5 @@
 """The parts that collect what the page shows. They only read, and send nothing while no page is open."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Stored
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer

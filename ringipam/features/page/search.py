@@ -1,7 +1,5 @@
 """Finds the leases of all hosts by a part of their id, leased name, note, label or MAC address."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime

@@ -1,10 +1,8 @@
 """Asks all hosts about their leases. For a host that cannot be asked, the newest replica of its leases answers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from ringipam.api.leases import CopyReport
 from ringipam.api.request import Answer
@@ -27,15 +25,12 @@ class FromSource(Protocol):
     def source(self) -> Source: ...
 
 
-F = TypeVar("F", bound=FromSource)
-
-
 class Origins(NamedTuple):
     copied: list[CopyReport]
     missing: list[str]
 
 
-class Survey(Part, Generic[F]):
+class Survey[F: FromSource](Part):
     def __init__(self, peer: Peer) -> None:
         super().__init__(peer.state)
         self._peer = peer

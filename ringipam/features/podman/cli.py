@@ -1,7 +1,5 @@
 """The commands `podman create` and `podman remove`."""
 
-from __future__ import annotations
-
 import re
 from argparse import Namespace
 

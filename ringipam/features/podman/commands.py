@@ -1,7 +1,5 @@
 """Makes and removes a Podman network together with the leases of its blocks."""
 
-from __future__ import annotations
-
 import os
 from argparse import Namespace
 from collections.abc import Iterable

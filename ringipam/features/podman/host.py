@@ -1,7 +1,5 @@
 """Warns of a Podman network whose block has no lease, or whose containers have no names."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Podman's networks, as its command prints them and as it stores them."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the program `podman`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

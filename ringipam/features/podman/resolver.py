@@ -4,8 +4,6 @@ aardvark-dns passes on what it does not know to the servers of the network, and 
 aardvark-dns can have no servers, so its containers need a flag.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from ipaddress import ip_address
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A host that has just started or joined may lack the document that matters. Then 
 not get another address silently.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from ringipam.api.host import FindNamespacePools, NamespacePools

@@ -1,7 +1,5 @@
 """The commands `kept list` and `kept forget`."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 from ringipam.terminal.arguments import DAEMON, IF_NEEDED, Commands, add_command, add_group, argument, client

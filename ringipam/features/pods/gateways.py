@@ -9,8 +9,6 @@ lease covers the time until `ptp` has put the gateway on an interface. A DEL end
 interface: the 30 s cover that, and the time until the daemon looks at the interfaces again. They begin anew at a start.
 """
 
-from __future__ import annotations
-
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.features.pods.stays import Stays

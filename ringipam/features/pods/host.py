@@ -1,7 +1,5 @@
 """Stands in front of the node, and lets the ADD of a pod ask for its kept addresses."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress

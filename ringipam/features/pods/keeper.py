@@ -11,8 +11,6 @@ Only the owner of an address knows its lease, so other hosts change a document o
 dead host stays in use until that host is removed.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import UTC, datetime
 

@@ -3,8 +3,6 @@
 They are named after addresses, as a deleted document can stay for long and names of pods have no end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from json import dumps

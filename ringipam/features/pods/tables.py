@@ -1,11 +1,8 @@
 """The tables `[keep.NAME]` and `[namespaces.NAME]` of the address plan."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
-from typing import TypeVar
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -21,8 +18,6 @@ POOLS_MAX = 16
 UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 KEEP_S_MAX = 365 * 86_400
 WORD = "[A-Za-z0-9_.*?-]+"
-
-T = TypeVar("T")
 
 
 class Keep(Struct, frozen=True, forbid_unknown_fields=True):
@@ -48,7 +43,7 @@ class Namespaces(Struct, frozen=True, forbid_unknown_fields=True):
     """A pod gets one address of each family, from the first pool that has room."""
 
 
-def best_match(name: str, candidates: Iterable[tuple[tuple[str, ...], T]]) -> T | None:
+def best_match[T](name: str, candidates: Iterable[tuple[tuple[str, ...], T]]) -> T | None:
     """Return what comes with the longest pattern that matches a name. Of equally long patterns, the first one wins.
 
     A `*` does not count for the length, and matches no `/`.

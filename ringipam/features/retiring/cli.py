@@ -1,7 +1,5 @@
 """The commands `range drain`, `range retire`, `range restore` and `range list CIDR`."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Callable
 from functools import partial

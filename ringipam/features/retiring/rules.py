@@ -1,7 +1,5 @@
 """Changes the state of a range, and clears a draining range of CNI's gateways."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -3,8 +3,6 @@
 A container cannot always be used: a new cluster has none, and a daemon's pod in Kubernetes may not enter other pods.
 """
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import contextmanager

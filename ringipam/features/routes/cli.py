@@ -1,7 +1,5 @@
 """The command `routes`, which shows the routes to containers on other hosts, tests and removes them."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from collections.abc import Mapping
 from contextlib import suppress

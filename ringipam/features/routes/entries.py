@@ -4,8 +4,6 @@ As in a router, a prefix is resolved in two steps: the ring names its host, and 
 A prefix is due if either has changed. Only due prefixes are passed on to the table (table.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 

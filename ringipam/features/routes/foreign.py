@@ -6,8 +6,6 @@ connections, so they are polled: on a calm host, only their counters. For a whil
 also checked before each new route.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from functools import cache

@@ -12,8 +12,6 @@ kernel.
 The tunnel comes first, so that a peer has its prefixes before a route leads there.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from math import inf

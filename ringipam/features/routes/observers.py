@@ -11,8 +11,6 @@ prefixes are not part of that value: they go straight to the routes and the tunn
 a change is undone, as that change may have been applied meanwhile.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -185,7 +183,7 @@ async def _resolved(peer: str) -> list[int]:
     """Return the addresses of a peer that is known by name, or [] if there are none."""
     try:
         found = await trio.socket.getaddrinfo(*parse_endpoint(peer), type=socket.SOCK_STREAM)
-    except (OSError, ValueError, RequestError):  # ValueError: an invalid host name
+    except OSError, ValueError, RequestError:  # ValueError: an invalid host name
         return []
     return sorted(parse_address(str(address[0]).partition("%")[0]) for *_, address in found)
 

@@ -1,7 +1,5 @@
 """Turns ranges and their next hops into the fewest prefixes for a routing table, and follows their changes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -7,8 +7,6 @@ answered, large ones follow. If not, pings with a hop limit, and one to the othe
 It runs in the command, as the daemon may not enter network namespaces.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -3,8 +3,6 @@
 A new host needs a moment to say where it takes packets. So a missing route becomes a warning only after a hold-down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from ringipam.features.routes.entries import Entry

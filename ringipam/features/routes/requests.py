@@ -33,7 +33,7 @@ class TunnelHost(NamedTuple):
     name: str
     peer: str
     address: str
-    tunnel: "Tunnel | None"
+    tunnel: Tunnel | None
     """None if it has said nothing since this daemon or its own has started."""
     is_reachable: bool
 
@@ -127,7 +127,7 @@ class ShowRoutes(Request[RoutesReport], frozen=True):
 class TellTunnel(Request[None], frozen=True):
     """Tell all hosts of this host's end of the tunnels."""
 
-    tunnel: "Tunnel"
+    tunnel: Tunnel
 
     is_routine = True
 

@@ -1,7 +1,5 @@
 """Possession is a route: says which host forwards packets to which addresses (docs/design/features.md, "Routes")."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace

@@ -9,8 +9,6 @@ An entry returns stranded if the NAT rule comes late, or if the container sends 
 times, unless the first sweep finds nothing. Connections between containers keep their entries.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import trio

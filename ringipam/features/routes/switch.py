@@ -12,8 +12,6 @@ direct routes, also while the tunnels are tried, or before it has heard of the s
 document, which tells such a host that an operator wants plain packets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 

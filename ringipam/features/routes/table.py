@@ -5,10 +5,7 @@ while its route may differ from the wanted one, and only open prefixes are touch
 read again. New routes come before old ones go, so that no packet takes the default route meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Container, Iterable
-from typing import TypeVar
 
 import trio
 
@@ -16,12 +13,11 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import BACKSTOP, METRIC, PROTOCOL, Route, delete_route, each_route, put_route, routes
 from ringipam.model.address import TICKETS, Cidr
 
-T = TypeVar("T")
 BATCH = 32
 """After so many routes, waiting requests get their turn."""
 
 
-async def paced(items: Iterable[T], pause: Callable[[], Awaitable[None]]) -> AsyncIterator[T]:
+async def paced[T](items: Iterable[T], pause: Callable[[], Awaitable[None]]) -> AsyncIterator[T]:
     for count, item in enumerate(items, 1):
         yield item
         if not count % BATCH:

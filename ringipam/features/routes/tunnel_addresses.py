@@ -7,8 +7,6 @@ Other hosts accept from this host only the addresses that it owns. So its packet
 The leases stay while the interface is missing, so a new interface gets the same addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -12,8 +12,6 @@ Against replays, WireGuard refuses a handshake with an earlier time than the pee
 clock was set back, until that peer is removed and added again. That is done if a silent peer's daemon is linked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

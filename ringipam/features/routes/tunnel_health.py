@@ -5,8 +5,6 @@ names the first thing that is missing: the host's part in the tunnels, its inter
 way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ what differs. After an error, nothing is tried until the interface is read again
 one thread at a time may use this object.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 

@@ -7,8 +7,6 @@ A cloud maps public addresses to private ones. The way between two public addres
 none. So a private network that two hosts share comes before a public address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ Replacing a peer's prefixes would drop packets meanwhile. So prefixes are only a
 peer. A prefix that no peer needs is added to a peer that is then deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import blake2s
 

@@ -4,8 +4,6 @@ The range may be a network of devices behind a router, which an import or a pool
 the hosts off from it meanwhile. The first host with such a lease writes the document `routed/CIDR`, which stays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The prefixes of all hosts. They follow the changes of the ring, at a cost that follows the size of each change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
 

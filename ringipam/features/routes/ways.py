@@ -4,8 +4,6 @@ A host is a neighbour if the kernel reaches it without a gateway. Only a neighbo
 route. observers.py asks the kernel.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import NamedTuple

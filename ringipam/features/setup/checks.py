@@ -1,7 +1,5 @@
 """Checks the way to another host (packet size and clock), and this host's own firewall. A finding is only a warning."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """The commands `setup` and `uninstall`."""
 
-from __future__ import annotations
-
 import re
 from argparse import Namespace
 from ipaddress import ip_address

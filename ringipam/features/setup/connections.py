@@ -4,8 +4,6 @@ Each connection is missing, or is left as it is. Its settings are a file of its 
 takes precedence and is never edited. So a later `setup` can add what was declined, or installed since.
 """
 
-from __future__ import annotations
-
 import grp
 import json
 import os

@@ -1,12 +1,9 @@
 """Questions and messages of `setup` and `uninstall`. With --json, standard output has only the result."""
 
-from __future__ import annotations
-
 import sys
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Sequence
 from getpass import getpass
-from typing import TypeVar
 
 from ringipam.errors import RequestError
 from ringipam.features.setup.files import Step, carry_out
@@ -14,7 +11,6 @@ from ringipam.terminal.arguments import confirm
 from ringipam.terminal.output import warn
 from ringipam.terminal.progress import waits_for
 
-T = TypeVar("T")
 TRIES = 3
 
 
@@ -34,7 +30,7 @@ class Dialogue:
                 self.warnings.append(text)
                 self.say(f"warning: {text}")
 
-    def ask(self, question: str, parse: Callable[[str], T], *, secret: bool = False) -> T:
+    def ask[T](self, question: str, parse: Callable[[str], T], *, secret: bool = False) -> T:
         """Ask until `parse` accepts the answer. The end of the input ends the program."""
         for _ in range(TRIES):
             try:

@@ -1,7 +1,5 @@
 """Lets the service read Docker's list of networks, without Docker's API. The package brings these units itself."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Iterator

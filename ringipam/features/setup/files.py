@@ -1,7 +1,5 @@
 """The files of a host, and the record of what `setup` has made, which is all that `uninstall` removes."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

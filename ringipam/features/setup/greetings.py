@@ -1,7 +1,5 @@
 """Finds out whether other hosts have a ring, by reading their greetings. It never greets, so they store nothing."""
 
-from __future__ import annotations
-
 import select
 import socket
 import ssl

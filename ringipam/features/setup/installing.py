@@ -1,7 +1,5 @@
 """`setup`: looks first, then makes what is missing, and gets an address. What exists is used, and never replaced."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from argparse import Namespace

@@ -1,7 +1,5 @@
 """Collects what keeps a host from being uninstalled, so that the operator learns all of it in one run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

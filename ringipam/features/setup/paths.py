@@ -1,7 +1,5 @@
 """Tells the operator what the test of the way to the other hosts has found."""
 
-from __future__ import annotations
-
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.model.names import names_text
 from ringipam.terminal.paths import Path

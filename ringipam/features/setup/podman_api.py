@@ -4,8 +4,6 @@ Only root may enter the directory of Podman's own socket. So the service gets a 
 Podman on demand. Podman's own units stay as they are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

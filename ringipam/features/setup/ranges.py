@@ -1,7 +1,5 @@
 """Finds out which addresses this host's network uses, and proposes a range beside them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

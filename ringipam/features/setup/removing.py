@@ -1,7 +1,5 @@
 """`uninstall`: leaves the ring, stops the daemon, and removes what the record of `setup` names."""
 
-from __future__ import annotations
-
 import shutil
 from argparse import Namespace
 from collections.abc import Iterator, Sequence

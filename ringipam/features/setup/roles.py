@@ -9,8 +9,6 @@
 Silence is never taken for "there is no ring", and a host with another password ends the setup: it may have one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 

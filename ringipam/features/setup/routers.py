@@ -1,7 +1,5 @@
 """Keeps the IPv6 default route that this host has from a router, once containers make the host forward packets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Starts and stops the daemon: with systemd, or as a background process where systemd does not run."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pwd

@@ -1,7 +1,5 @@
 """Looks at the other hosts and the network, and asks the user, until it is clear how this host gets its ring."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

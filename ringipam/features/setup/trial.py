@@ -1,7 +1,5 @@
 """Tells how to clear a trial: a ring of one host that `launch` has begun where the service would keep its data."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from ringipam import Client

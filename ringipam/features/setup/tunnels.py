@@ -4,8 +4,6 @@ A joining host learns only from its daemon whether the ring has tunnels. So the 
 the daemon's start. Asking the kernel for WireGuard loads the module, so that is done only if tunnels are in question.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

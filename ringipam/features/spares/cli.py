@@ -1,7 +1,5 @@
 """The commands about spare addresses: `addresses`, `use` and `responder`."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 from ringipam.errors import RequestError

@@ -1,7 +1,5 @@
 """Configures the spare addresses of this host, tests them, and tells the core which are used (docs/spares.md)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from typing import NamedTuple, cast

@@ -1,7 +1,5 @@
 """Decides which spare addresses this host has, and in which state each of them is (docs/spares.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from functools import partial

@@ -4,8 +4,6 @@ A line is one JSON object in ASCII. So nothing that a caller sends can begin ano
 control character. Of an answer only some fields are copied, and never the secret of a new token.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -6,8 +6,6 @@
 last piece. So the host then asks the members for the hash of their tokens, until the hashes match its own.
 """
 
-from __future__ import annotations
-
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer

@@ -1,7 +1,5 @@
 """The commands `token add`, `token list`, `token revoke` and `audit`."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

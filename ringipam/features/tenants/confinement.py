@@ -8,12 +8,10 @@ Each id gets the tenant's prefix. Answers lose what lies outside the pools, and 
 any holder or host. The audit log keeps that text for the operator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from fnmatch import fnmatchcase
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec.structs import replace
 
@@ -39,8 +37,6 @@ from ringipam.model.address import Cidr, Range, address_text, enclosing
 from ringipam.model.lease import ANONYMOUS, ID_LENGTH_MAX, STATIC, Lease, LeaseFilter, lasting_class
 from ringipam.model.plan import Pool
 from ringipam.server.routes import Asker, Route
-
-A = TypeVar("A")
 
 ROUTES = frozenset(
     {
@@ -179,7 +175,7 @@ class TenantAsker:
             case _:
                 raise ForbiddenError(NOT_LISTED)
 
-    async def _ask(self, verb: Request[A]) -> A:
+    async def _ask[A](self, verb: Request[A]) -> A:
         try:
             return cast("A", await self._asker.ask(verb))
         except RingIpamError as error:

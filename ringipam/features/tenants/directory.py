@@ -4,8 +4,6 @@ It reads the peer's memory, as a request to the node would cost a quarter of an 
 the disk. That is harmless: nobody has a secret before its token is stored, and a revocation only counts sooner.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from hmac import compare_digest

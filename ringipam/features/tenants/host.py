@@ -1,7 +1,5 @@
 """Draws the secrets of new tokens, and connects shared tokens and the audit log to the API."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import AsyncIterator

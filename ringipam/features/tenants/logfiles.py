@@ -4,8 +4,6 @@ The files are not part of the database, so that no request waits for them. A cra
 has a number, which orders the files even if the clock is set back, and the day of its lines.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Stores and revokes tokens for operators, and checks the tenants of a new plan."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import partial

@@ -4,8 +4,6 @@ A pool must never serve two tenants. `apply` refuses that, but two operators can
 an earlier release changes pools without looking at tenants. So each host checks again, and withholds a doubtful pool.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct

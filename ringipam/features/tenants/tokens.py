@@ -8,8 +8,6 @@ So the deletion also raises the tenant's *generation*, which ends the tokens of 
 have deleted those tokens, the generation is deleted too.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from hashlib import sha256

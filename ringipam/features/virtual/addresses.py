@@ -1,8 +1,6 @@
 """Knows which virtual addresses are configured here, and confirms that they are down
 (core/holders/kinds/virtual.py)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial

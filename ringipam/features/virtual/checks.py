@@ -1,7 +1,5 @@
 """Runs the health checks and hooks of groups."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The commands about virtual addresses: `groups`, `move` and `drain`."""
 
-from __future__ import annotations
-
 import time
 from argparse import Namespace
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Collects the neighbours of all hosts. Each hears of a moved address, even if a switch drops packets to everyone."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import trio

@@ -7,8 +7,6 @@ some seconds, and the members are asked again.
 that is to get the group asks, so that the messages do not grow with the square of the hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

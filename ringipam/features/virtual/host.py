@@ -3,8 +3,6 @@
 Addresses are added with a lifetime, and renewed. So the kernel removes them if this daemon is killed, paused or stuck.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import cache

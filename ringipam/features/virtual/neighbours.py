@@ -1,7 +1,5 @@
 """Shares which neighbours the hosts know on their networks, so that a new holder of an address can tell all of them."""
 
-from __future__ import annotations
-
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.state import State
 from ringipam.features.virtual.messages import Neighbours

@@ -1,7 +1,5 @@
 """Tells the daemon the groups of the address plan, without waiting for other changes of the plan to be stored."""
 
-from __future__ import annotations
-
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.features.virtual.requests import GroupsOfPlan, ReadGroups

@@ -1,7 +1,5 @@
 """Shows operators where groups are and why, and takes their orders to move groups (docs/groups.md)."""
 
-from __future__ import annotations
-
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of

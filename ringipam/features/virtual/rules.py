@@ -1,7 +1,5 @@
 """Puts together the parts of the protocol that decide where virtual addresses are up."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Stored
 from ringipam.core.holders.kinds.virtual import was_introduced
 from ringipam.core.part import Part

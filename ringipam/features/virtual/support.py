@@ -1,7 +1,5 @@
 """A voter's part in deciding where virtual addresses are up (safety.md V1 to V3)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ringipam.core.holders.kinds.virtual import may_have_left_group

@@ -1,7 +1,5 @@
 """Copies the database into one file, also while a daemon is using it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Connects to a SQLite database, with the settings that all of its users need."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """The data directory: locks it for one process, and detects missing files."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from contextlib import ExitStack, suppress

@@ -10,8 +10,6 @@ other peers own stays theirs, until they return and pass it on themselves. `Memb
 The change is one transaction. The earlier databases are kept as `before-upgrade.db`, which no release opens.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import closing, nullcontext, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads and writes small files as a whole, and reports why a file cannot be used."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

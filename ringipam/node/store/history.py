@@ -1,7 +1,5 @@
 """Reads the audit log, which records who granted which range to whom. Works while a daemon is writing to it."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from pathlib import Path

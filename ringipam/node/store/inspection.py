@@ -1,7 +1,5 @@
 """Checks stored data for damage while no daemon is using it. Changes nothing."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import tempfile

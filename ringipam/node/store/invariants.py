@@ -1,7 +1,5 @@
 """The invariants of stored data. They hold for every correct peer at all times."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import NamedTuple

@@ -8,8 +8,6 @@ So we hold the same locks a second time, as locks of an open file description. O
 SQLite's file format fixes their places (sqlite.org/walformat.html).
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

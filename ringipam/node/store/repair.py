@@ -4,8 +4,6 @@ The ring, the leases and the promises of a peer are never guessed, because an ad
 that has lost any of them must start as a new peer, as after the loss of its disk.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Callable, Iterator

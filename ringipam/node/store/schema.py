@@ -8,8 +8,6 @@ Every row ends with its checksum, `sum`. The table `sums` holds the number of ro
 checksums, so that a missing row is detected. Triggers update it within each transaction.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from functools import cache, reduce

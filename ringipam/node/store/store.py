@@ -4,8 +4,6 @@ When `commit` returns, the changes are on disk. A failed commit is never retried
 treat lost pages as written (safety.md S14). `reopen` then reads what is really on the disk.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from contextlib import ExitStack

@@ -4,8 +4,6 @@ So a new kind of record needs a change and a dictionary in core/durable.py, a mi
 in `TABLES`. Loading, committing, checksums, `check` and `repair` follow from that entry.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Python's `sqlite3` releases the GIL during each statement, and a busy thread del
 statements would therefore take many times as long as SQLite needs for it.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterable
 from functools import cache

@@ -9,22 +9,17 @@ long a commit will take, so the writer judges the disk by the earlier ones:
 * If the disk blocks the caller's thread again, the pause was too short, and the next one is longer.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
 from queue import SimpleQueue
 from time import perf_counter
-from typing import TypeVar
 
 from ringipam.core.durable import Change
 from ringipam.errors import StoreError
 from ringipam.forks import tell_of_forks
 from ringipam.node.store.store import Store
-
-T = TypeVar("T")
 
 QUICK_S = 0.005
 """A commit that takes less is quick. After an idle moment, a commit takes about 1 ms even on a fast disk."""
@@ -76,7 +71,7 @@ class Writer:
         self._commit(changes, is_blocking=True)
         return True
 
-    def run(self, function: Callable[[], T], done: Callable[[T | StoreError], None]) -> None:
+    def run[T](self, function: Callable[[], T], done: Callable[[T | StoreError], None]) -> None:
         """Call `function`, such as the store's `load`. `done` gets its result or its error."""
 
         def job() -> None:
@@ -115,7 +110,7 @@ class Writer:
                 self._pause_s = min(self._pause_s * PAUSE_GROWTH, PAUSE_MAX_S) if calm_s < PAUSE_MAX_S else PAUSE_S
 
 
-def result_of(function: Callable[[], T]) -> T | StoreError:
+def result_of[T](function: Callable[[], T]) -> T | StoreError:
     try:
         return function()
     except StoreError as error:

@@ -1,7 +1,5 @@
 """The leases of attachments (a container's interface in a network): their labels, and whose container is gone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from os.path import dirname

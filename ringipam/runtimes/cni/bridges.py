@@ -4,8 +4,6 @@ A bridge has one IPv4 gateway. With another subnet, the main plugin fails, or wi
 from the containers that run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Parses and checks one call of the plugin: its environment and standard input (SPEC, section 2)."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict
@@ -10,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 from ringipam.errors import RequestError
 from ringipam.model.lease import ID_LENGTH_MAX, LABEL_LENGTH_MAX
@@ -38,8 +36,6 @@ NOT_IN_INTERFACES = frozenset("/: ")
 
 CONFIGS_CACHED = 8
 """Most calls repeat the configuration of an earlier one."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +122,7 @@ class Section:
     def path_of(self, key: str) -> str:
         return f"{self.path}.{key}" if self.path else key
 
-    def get(self, key: str, kind: type[T], what: str) -> T | None:
+    def get[T](self, key: str, kind: type[T], what: str) -> T | None:
         """Return a member, or None. `what` describes `kind` to the user."""
         value = self.data.get(key)
         if value is None or type(value) is kind:
@@ -161,7 +157,7 @@ class NetworkConfig(Section):
         """Raises CniError 6. `version` and `name` are not valid before `check`."""
         try:
             data = _decode(stdin.decode())
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise CniError(UNDECODABLE, "the network configuration on standard input is not JSON") from None
         if not isinstance(data, dict):
             raise CniError(UNDECODABLE, "the network configuration on standard input is not a JSON object")

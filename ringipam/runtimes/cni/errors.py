@@ -3,8 +3,6 @@
 Code that reads a configuration raises RequestError. `cni_error` makes that error 7.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -8,8 +8,6 @@ which it has seen any. A remembered lease without rules has lost them. It is nam
 The memory is a file, as the rules can also be removed while the daemon is down. An ADD does none of this work.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Collection

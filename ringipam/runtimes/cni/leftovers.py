@@ -6,8 +6,6 @@ looks a moment after each DEL. Meanwhile the address rests, like any that is rel
 when the container is gone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import trio
@@ -67,7 +65,7 @@ class Leftovers:
             await self._lease_again(lease)
         except (InUseError, OutOfRangeError) as error:
             _log.warning("restart the container %s, which has kept its released address: %s", lease.id, error)
-        except (OSError, RingIpamError):  # the disk is full, for example
+        except OSError, RingIpamError:  # the disk is full, for example
             self.note([lease])
         except Exception:
             _log.exception("looking at the container %s after its DEL failed", lease.id)

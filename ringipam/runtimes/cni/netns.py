@@ -1,7 +1,5 @@
 """Reads from the kernel which network namespace is at a path, which are in use, and the boot id."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator
@@ -63,9 +61,9 @@ class Kernel:
         """Return the namespace at `path`, None if nothing is there, or "" if that is unknown."""
         try:
             status = os.stat(path)
-        except (FileNotFoundError, NotADirectoryError, ProcessLookupError):  # the last one if a process is ending
+        except FileNotFoundError, NotADirectoryError, ProcessLookupError:  # the last one if a process is ending
             return None
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ""
         return f"{status.st_dev}:{status.st_ino}"
 
@@ -87,7 +85,7 @@ class Kernel:
         for process, task in self._tasks():
             try:
                 link = os.readlink(f"{task}/ns/net")
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue  # it has ended or is ending, and has no namespaces any more
             except OSError:
                 if process == "1" or self.at(task) is None:  # EACCES also means that it was reaped during the call
@@ -150,7 +148,7 @@ class Kernel:
             place = f"{self.proc}/{process}/task"
             try:
                 threads = os.listdir(place)
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue
             except PermissionError:  # hidepid=noaccess. The caller must learn that there is one that it cannot read
                 threads = [process]

@@ -1,7 +1,5 @@
 """The verbs of the CNI plugin: what each asks of the node, and what it prints (SPEC, section 4)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

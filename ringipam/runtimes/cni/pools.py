@@ -5,8 +5,6 @@ the gateway counts as full, a full pool keeps no new gateway, and a free address
 win against asking other hosts for an earlier pool.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads `ipam` of a configuration: the sets of ranges from which addresses come, with the checks of host-local."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -29,8 +29,6 @@ The container may be added again between the decision and the release. So the re
 the lease by its number, requires that nothing in it has changed, and checks the namespace once more.
 """
 
-from __future__ import annotations
-
 import trio
 
 from ringipam.host.upkeep import going_on

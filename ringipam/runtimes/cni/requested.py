@@ -1,7 +1,5 @@
 """Reads requested addresses (CNI_ARGS, `args.cni.ips`, `runtimeConfig.ips`), and the attachments for GC."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 

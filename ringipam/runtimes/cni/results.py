@@ -1,7 +1,5 @@
 """Formats the result of an ADD in each version of SPEC, with its routes and DNS, and reads it again for CHECK."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -9,8 +9,6 @@ the host, then for that of the container. It releases the host's address in the 
   could take an address from its next user.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import socket

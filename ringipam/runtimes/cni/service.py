@@ -1,7 +1,5 @@
 """Runs the CNI plugin in the daemon: its route, and the tasks that look after its leases."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from http import HTTPStatus

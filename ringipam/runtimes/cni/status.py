@@ -1,7 +1,5 @@
 """Judges from the status of the node whether it could serve an ADD (SPEC, section 4, "STATUS")."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import trio

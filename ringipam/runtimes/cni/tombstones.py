@@ -5,8 +5,6 @@ release what the ADD gets, so an ADD first carries out all files. For the same r
 out nor removed blocks every ADD: it would be carried out later, and may concern any container.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Asks Docker for the parent of a network before its first container gets an address. The driver is not told it."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 The fields are those of moby's libnetwork/ipams/remote/api. Unknown fields are ignored, as a newer engine may send more.
 """
 
-from __future__ import annotations
-
 import json
 from http import HTTPStatus
 from typing import Any
@@ -67,7 +65,7 @@ def _read(path: str, body: bytes) -> Any:
         return decode(body, type=REQUESTS[path])
     except ValidationError as error:
         raise invalid(error) from None
-    except (DecodeError, RecursionError, UnicodeDecodeError):
+    except DecodeError, RecursionError, UnicodeDecodeError:
         raise RequestError("the request is not JSON") from None
 
 

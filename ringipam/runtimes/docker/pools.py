@@ -3,8 +3,6 @@
 Docker keeps the id as long as it knows the network, so the daemon does not store pools.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

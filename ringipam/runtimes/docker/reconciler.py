@@ -7,8 +7,6 @@ The comparison never runs within a call of the plugin, as Docker answers nothing
 plugin.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -298,7 +296,7 @@ class Reconciler:
                 try:
                     pool = _pool_of(subnet, leases, network.parts.get(subnet))
                     await self._driver.claim(pool, address, HOLD_TIMEOUT_MS)
-                except (InUseError, OutOfRangeError):
+                except InUseError, OutOfRangeError:
                     pass  # it is not issued either way
                 except RingIpamError as error:
                     errors.append(error)

@@ -17,8 +17,6 @@ protects against two mistakes. So this file has a rule against each:
   may still come, and the address is not offered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

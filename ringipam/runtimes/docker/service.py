@@ -1,7 +1,5 @@
 """Runs the Docker plugin in the daemon: opens its socket and starts the reconciler."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager

@@ -3,8 +3,6 @@
 Such a container cannot reach the network: the network's containers look for its address on their own bridge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -8,8 +8,6 @@ The files are not synced: a machine that crashes takes Docker with it. They do n
 reads a repetition late. If none comes, the next lease of the address stays, like one that Docker has forgotten.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path

@@ -5,8 +5,6 @@ reported it before. If this record is lost, nothing is released: leases of conta
 until somebody releases them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable
 from itertools import chain

@@ -12,8 +12,6 @@ list of containers. The rules:
 * A lease is released by its number (safety.md S22), and only if it has no label `ringipam.via`.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import AsyncIterator, Collection, Sequence

@@ -1,7 +1,5 @@
 """Queues grow with the pending work only, and the rate of messages is bounded."""
 
-from __future__ import annotations
-
 from ringipam.core.events import Effect, Event, Send
 from ringipam.core.ownership.donor import HELD_MAX
 from sim.checkers.base import Checker

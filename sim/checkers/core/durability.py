@@ -1,7 +1,5 @@
 """Every lease that a user was told of is on the disk until the user releases it."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.durable import Change, PutLease, PutRegistration
 from ringipam.model.lease import Lease

@@ -4,8 +4,6 @@ Only what keeps virtual addresses up may pass a record, and only one on which no
 changes that may be passed. This checker lists those that must not be, so a mistake would have to be made twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from ringipam.core import durable

@@ -4,8 +4,6 @@ After each step with a record, a second peer is built from the future disk and c
 `NoAddressPossessedTwice` compares what it possesses with the other hosts.
 """
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Effect, Event
 from ringipam.core.rng import Rng

@@ -1,7 +1,5 @@
 """When no commit is pending, the disk has the same ring and leases as memory (safety.md S14)."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker

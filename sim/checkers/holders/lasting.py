@@ -3,8 +3,6 @@
 Judged by requests and answers alone, apart from the number of copies.
 """
 
-from __future__ import annotations
-
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Release
 from ringipam.api.request import Verb

@@ -1,7 +1,5 @@
 """What holds even where two holders of an address are excused (use.py): after old disks, clones and a second ring."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import BeginAnew, Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker, answers, restores

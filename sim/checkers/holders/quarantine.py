@@ -1,7 +1,5 @@
 """A released address rests before it is issued again, over restarts and grants, unless no other is free (S20)."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event

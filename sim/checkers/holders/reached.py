@@ -1,7 +1,5 @@
 """In the end, the routes of every host lead to the hosts whose containers have the addresses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ringipam.core.events import Asked, Reply

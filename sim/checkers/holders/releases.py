@@ -1,7 +1,5 @@
 """A release frees only the lease that it names, however late or often it arrives (safety.md S22, the ABA problem)."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import Rejoin
 from ringipam.api.leases import Reconcile
 from ringipam.api.request import Verb

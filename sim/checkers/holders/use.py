@@ -16,8 +16,6 @@ an owner that was told of a lease does not issue its addresses, and those in `pr
 must be shown as a conflict, so that operators can end it. The strict profile excuses nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import combinations

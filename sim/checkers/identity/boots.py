@@ -1,7 +1,5 @@
 """Every start of a peer has a number of its own, greater than all before (safety.md S13, S16)."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, PutMeta
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld

@@ -3,8 +3,6 @@
 A mistake (sim/world/doubts.py) excuses conflicts over the addresses that it put in doubt.
 """
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, DropConflict, PutConflict
 from ringipam.core.events import Effect, Event
 from ringipam.core.ring.intervals import Intervals

@@ -3,8 +3,6 @@
 The same holds for a host that waits after its start until all members have said what they know of its history (S12).
 """
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Asked, DeadlinePassed, Effect, Event, Received, Send
 from ringipam.core.peer import Peer

@@ -1,7 +1,5 @@
 """If a fenced host leases an address that another host owns, the owner soon lists it as in doubt."""
 
-from __future__ import annotations
-
 from ringipam.core.peer import Peer
 from ringipam.model.address import address_text
 from sim.checkers.base import Checker

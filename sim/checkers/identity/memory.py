@@ -1,7 +1,5 @@
 """A host whose disk was rolled back or was copied notices it on contact with a host that knows more (S12, S13)."""
 
-from __future__ import annotations
-
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld
 from sim.world.doubts import Lapse

@@ -1,7 +1,5 @@
 """Every request is answered within its timeout, except over a crash, a pause or a slow disk."""
 
-from __future__ import annotations
-
 from ringipam.api.host import LookAround
 from ringipam.core.peer import Peer
 from ringipam.core.timers import SLOW_MS

@@ -1,7 +1,5 @@
 """No lease is made unless its caller still waits for the answer (safety.md S18)."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.api.request import Verb
 from ringipam.core.durable import PutLease

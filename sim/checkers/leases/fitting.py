@@ -1,7 +1,5 @@
 """Every lease fits its request: id, subnet, span, labels, block, address. Excluded addresses are not allocated."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.model.lease import BLOCK, LASTING, Lease, network
 from sim.checkers.base import Checker, answers

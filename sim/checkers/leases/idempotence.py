@@ -1,7 +1,5 @@
 """Repeated requests for the same id and subnet return the same lease while it is held, even after a crash."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event

@@ -1,7 +1,5 @@
 """No two users are told the same address at the same time, judged by requests and answers alone."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ringipam.api.leases import LeaseList, Leases

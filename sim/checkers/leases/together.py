@@ -1,7 +1,5 @@
 """Addresses that are requested together are leased in one record or not at all, even over crashes."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import AllLeased, AllocateAll
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event, Reply

@@ -7,8 +7,6 @@ devices does not count: each granted address needs a search (safety.md S37), and
 The manual says that a time-out of a second or two can be too short then. A longer time-out is never excused.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """No address ever has two leases in a cluster, and a leased block covers all its addresses."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
 from ringipam.model.lease import BLOCK, Lease

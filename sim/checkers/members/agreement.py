@@ -1,7 +1,5 @@
 """Only one ring is ever formed, however many hosts start at once (safety.md S5)."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, PutMeta
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld

@@ -1,7 +1,5 @@
 """Once faults have ended: one ring everywhere, in normal form, and a member that can issue for every address."""
 
-from __future__ import annotations
-
 from sim.checkers.base import Checker
 
 

@@ -1,7 +1,5 @@
 """Hosts forget only deleted documents, and a forgotten document does not come back (safety.md S48)."""
 
-from __future__ import annotations
-
 from ringipam.core import keys
 from ringipam.core.durable import BeginAnew, Change, PutDocument
 from ringipam.core.members.kinds import FORGOTTEN

@@ -4,8 +4,6 @@ In 99 % of the cases push-pull spreading takes at most `log3 n + ln ln n + 3` ro
 measurement). Before that, hosts need time to notice dead connections and to dial again.
 """
 
-from __future__ import annotations
-
 from math import ceil, log
 
 from sim.checkers.base import Checker

@@ -4,8 +4,6 @@ In 99 % of the cases push-pull spreading takes at most `log3 n + ln ln n + 3` ro
 Anti-entropy would take longer.
 """
 
-from __future__ import annotations
-
 from math import ceil, log
 
 from ringipam.core.durable import Change, PutTokens

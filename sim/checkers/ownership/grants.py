@@ -1,7 +1,5 @@
 """A request for space is granted at most once, over repetitions and crashes (safety.md S16)."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, PutAnswered
 from ringipam.core.events import Effect, Event, Received, Send
 from ringipam.core.wire.links import Envelope, Hello

@@ -4,8 +4,6 @@ In doubt are leases of a fenced host, leases under a recorded conflict, and leas
 until it possesses their addresses again.
 """
 
-from __future__ import annotations
-
 from ringipam.core.durable import BeginAnew, Change, DropConflict, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.model.lease import BLOCK, Lease

@@ -1,7 +1,5 @@
 """No address is lost: every address that a host possesses is leased, free or resting."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ringipam.model.address import Range, address_text

@@ -4,8 +4,6 @@ While a host is up, its memory counts. After a crash it possesses what is on its
 records. The checker compares all these states, which amounts to a trial crash at every event.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A donor grants its last address only for a waiting request, never ahead of need (safety.md S17)."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event, Received, Send
 from ringipam.core.wire.links import Envelope

@@ -1,7 +1,5 @@
 """No peer is granted space that only the donor knows, as a removal of the donor would miss it (S4)."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, PutMember, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.core.wire.claims import Claim

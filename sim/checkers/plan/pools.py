@@ -1,7 +1,5 @@
 """A host issues nothing that the address plan forbids, as far as the host knows it."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event
 from ringipam.model.lease import LASTING, Lease

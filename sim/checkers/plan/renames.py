@@ -1,7 +1,5 @@
 """A host that knows the pool of devices never has a plan without it, although operators rename that pool (S40)."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, PutDocument
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker

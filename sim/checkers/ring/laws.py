@@ -1,8 +1,6 @@
 """Joins of rings are commutative, associative and idempotent, and never go back (docs/design/ownership.md, "The
 ring")."""
 
-from __future__ import annotations
-
 from ringipam.core.durable import Change, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.core.ring.ring import Ring

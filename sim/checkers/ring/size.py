@@ -1,7 +1,5 @@
 """After a quiet time the ring is small: the number of tokens depends on hosts and leases only."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from ringipam.core.ownership.donor import BORDER_SIZE_MAX, RESERVE

@@ -4,8 +4,6 @@ It is watched from the takeover until somebody asks for its release, or its hold
 replica counts with what it had at its host's promise. Hosts of an earlier release adopt nothing, and send nothing.
 """
 
-from __future__ import annotations
-
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Release
 from ringipam.core.durable import Change, PutLease, PutPledge, PutRegistration, PutRound

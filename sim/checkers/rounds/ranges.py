@@ -1,7 +1,5 @@
 """All members know the same ranges in the end, and issue addresses of a new one only when two hosts know it."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import AddRange
 from ringipam.core.durable import Change, PutLease, PutRange
 from ringipam.core.events import Effect, Event

@@ -1,7 +1,5 @@
 """Takeovers are written only in rounds that every member has promised, and members keep promises (S1, S8 to S11)."""
 
-from __future__ import annotations
-
 from ringipam.api.cluster import RemovePeers
 from ringipam.core.durable import Change, DropPledge, DropRound, PutMember, PutMeta, PutPledge, PutRound
 from ringipam.core.events import Effect, Event, Send

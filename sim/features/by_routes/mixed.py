@@ -3,8 +3,6 @@
 Routes reach all hosts at once here. Which of two hosts keeps an address is the property in test_tickets.py.
 """
 
-from __future__ import annotations
-
 from ringipam.api.leases import Release
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.address import Range, parse_cidr

@@ -1,7 +1,5 @@
 """Mutants of the rules for addresses that are unique by routes."""
 
-from __future__ import annotations
-
 from ringipam.core.holders.admission import Admission
 from ringipam.core.holders.kinds.routed import may_keep
 from ringipam.core.rounds.pledges import Pledges

@@ -1,7 +1,5 @@
 """The command `guests`: strict runs in which machines move, and which all draw a partition and a removal."""
 
-from __future__ import annotations
-
 from sim.assembly import World
 from sim.features.campaign import StrictUsers
 from sim.features.guests.moving import SITUATIONS, NoGuestOnTwoHosts, Platforms

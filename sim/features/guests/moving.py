@@ -1,7 +1,5 @@
 """Simulated platforms, which connect a few machines on changing hosts. The daemons act as host/moves.py does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Machines that get their addresses from DHCP servers on simulated hosts, with faults of their own (S30)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ringipam.api.cluster import Apply, Prime, RemovePeers

@@ -6,8 +6,6 @@ The hardware then takes the addresses that a server offers. Replaced hardware ca
 time, and would take what it is offered too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from ringipam.api.leases import Leased, Release

@@ -1,7 +1,5 @@
 """Machines in runs with all features: two DHCP servers, and operators who add and remove machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ringipam.api.cluster import Apply

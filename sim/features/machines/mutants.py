@@ -1,7 +1,5 @@
 """Mutants of the rules for machines with DHCP. Unit tests and simulated servers catch them."""
 
-from __future__ import annotations
-
 from ringipam.core.holders.holders import Holders
 from ringipam.core.holders.machines import KnownMachines
 from ringipam.core.holders.table import AddressTable

@@ -1,7 +1,5 @@
 """Technicians who keep replacing hardware, and scripts that repeat their commands on the hosts that know least."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ringipam.core.durable import Change, PutDocument, PutRegistration

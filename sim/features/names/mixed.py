@@ -3,8 +3,6 @@
 All other runs draw nothing here. The patterns overlap on purpose, and operators do not wait for each other.
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from string import digits

@@ -1,7 +1,5 @@
 """Mutants of the rules that keep leased names unique. Unit tests catch them (`sim mutants --check`)."""
 
-from __future__ import annotations
-
 from ringipam.core.leases.surveys import Surveys
 from ringipam.features.names.changes import Changes
 from ringipam.features.names.leasing import Leasing

@@ -3,8 +3,6 @@
 No packet is simulated. A host's filter is what its disk says: the networks, and the hosts that it shuts out of them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from msgspec import json

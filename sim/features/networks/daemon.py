@@ -4,8 +4,6 @@ The names are few, so that both sides of a partition want the same ones. Hosts a
 that they may not know.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable
 from dataclasses import replace

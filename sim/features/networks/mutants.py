@@ -1,7 +1,5 @@
 """Mutants of the rules for networks beside silent hosts. Unit tests catch them (`sim mutants --check`)."""
 
-from __future__ import annotations
-
 from ringipam.core.leases.surveys import Surveys
 from ringipam.core.members.forgetting import Forgetting
 from ringipam.core.members.latecomers import Latecomers

@@ -1,7 +1,5 @@
 """Open pages in runs with all features. Their questions must be answered, and disturb nothing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ringipam.api.request import Verb

@@ -1,7 +1,5 @@
 """The command `pods`: strict runs in which pods move, and which all draw a partition and a removal."""
 
-from __future__ import annotations
-
 from sim.assembly import World
 from sim.features.campaign import StrictUsers
 from sim.features.pods.moving import SITUATIONS, MovingPods

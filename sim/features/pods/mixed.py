@@ -1,7 +1,5 @@
 """Puts the table of the pods into every plan, but only in runs that have pods (daemon.py). Others draw nothing."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from ringipam.core.rng import Rng

@@ -1,7 +1,5 @@
 """Simulated kubelets, which start pods with fixed names on changing hosts. They ask as features/pods/host.py does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Operators who add a range in strict runs, and then drain and restore ranges, also during partitions and crashes."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event

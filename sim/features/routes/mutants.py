@@ -1,7 +1,5 @@
 """Mutants of the routes between hosts."""
 
-from __future__ import annotations
-
 from ringipam.features.routes.view import View
 from sim.mutation import Edit, Mutant
 

@@ -1,7 +1,5 @@
 """Spare addresses on simulated hosts, with a simulated kernel and network, and faults of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Spare addresses in runs with all features: their kernels, and services that begin and end."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from ringipam.api.cluster import Leave

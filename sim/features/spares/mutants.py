@@ -1,7 +1,5 @@
 """Mutants of the rules for spare addresses. Unit tests and simulated hosts catch them (`sim mutants --check`)."""
 
-from __future__ import annotations
-
 from ringipam.core.leases.releases import Releases
 from ringipam.features.spares.rules import Spares
 from sim.mutation import Edit, caught_by_tests

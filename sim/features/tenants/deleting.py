@@ -1,7 +1,5 @@
 """A program that adds and revokes tokens on all hosts, so that there are always deletions to forget."""
 
-from __future__ import annotations
-
 from ringipam.features.tenants.requests import AddToken, RevokeToken, StoreToken
 from ringipam.features.tenants.tokens import digest
 from ringipam.model.plan import TOKEN

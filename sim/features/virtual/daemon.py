@@ -4,8 +4,6 @@ Here each host has what the core lacks: a daemon that repeats `KeepGroups`, and 
 addresses, also of a daemon that was killed or is paused.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -7,8 +7,6 @@ Where the voters change, one host uses the first set and the other one the last,
 which set comes next: it counts when a majority of the present one has voted for it.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

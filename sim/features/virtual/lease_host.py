@@ -3,8 +3,6 @@
 The exploration decides when it asks, gives up, learns and restarts, instead of the policy in `Groups`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import deepcopy
 from typing import Any

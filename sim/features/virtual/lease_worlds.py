@@ -1,7 +1,5 @@
 """The small worlds in which hosts compete for a virtual address (`explore.py`)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

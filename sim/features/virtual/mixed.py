@@ -1,7 +1,5 @@
 """Virtual addresses in runs with all features: their kernels, and what operators do to groups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """Mutants of the rules by which a virtual address is up once. Exploration, seeds and unit tests catch them."""
 
-from __future__ import annotations
-
 from ringipam.core.holders.holders import Holders
 from ringipam.core.holders.kinds.virtual import GroupUse
 from ringipam.core.identity.history import History

@@ -1,7 +1,5 @@
 """Mutants of `core/conflicts`: addresses that may have two users."""
 
-from __future__ import annotations
-
 from ringipam.core.conflicts.displaced import DisplacedLeases
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.conflicts.resolutions import Resolutions

@@ -1,7 +1,5 @@
 """Mutants of the files beside `core/peer.py`: records, the effects that wait for them, and restarts."""
 
-from __future__ import annotations
-
 from ringipam.core.effects import Effects
 from ringipam.core.learning import is_known
 from ringipam.core.outbox import Outbox

@@ -1,7 +1,5 @@
 """Mutants of `core/gossip`: rumours and the detection of failures."""
 
-from __future__ import annotations
-
 from ringipam.core.gossip.membership import Membership
 from ringipam.core.gossip.rumours import Rumours
 from sim.mutation import Edit, Mutant, Shown

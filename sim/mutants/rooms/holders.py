@@ -1,7 +1,5 @@
 """Mutants of `core/holders`: who has an address, and when it is free again."""
 
-from __future__ import annotations
-
 from ringipam.core.holders.admission import Admission
 from ringipam.core.holders.book import LeaseBook, matches, takes_place_of
 from ringipam.core.holders.holders import Holders

@@ -1,7 +1,5 @@
 """Mutants of `core/identity`: old disks, fencing and rejoining."""
 
-from __future__ import annotations
-
 from ringipam.core.identity.commits import CommitHistory
 from ringipam.core.identity.former import FormerPeers
 from ringipam.core.identity.history import History

@@ -1,7 +1,5 @@
 """Mutants of `core/lasting`: the leases that outlive a host."""
 
-from __future__ import annotations
-
 from ringipam.core.lasting.answers import LastingAnswers
 from ringipam.core.lasting.confirmations import Confirmations
 from ringipam.core.lasting.lasting import Lasting

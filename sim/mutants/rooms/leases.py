@@ -1,7 +1,5 @@
 """Mutants of `core/leases`: the choice of an address, repeated requests, releases and explanations."""
 
-from __future__ import annotations
-
 from ringipam.core.leases.allocator import Allocator
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.leases.finding.addresses import AddressFinder

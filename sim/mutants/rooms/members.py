@@ -1,7 +1,5 @@
 """Mutants of `core/members`: links, the election, the spread of the ring, and shared documents."""
 
-from __future__ import annotations
-
 from ringipam.core.members.confirmation import Confirmation
 from ringipam.core.members.dialler import Dialler
 from ringipam.core.members.duplicates import Duplicates

@@ -1,7 +1,5 @@
 """Mutants of `core/ownership`: possession, grants, and the search for space."""
 
-from __future__ import annotations
-
 from ringipam.core.exchange import Exchanges
 from ringipam.core.members.members import Members
 from ringipam.core.ownership.donor import Donor

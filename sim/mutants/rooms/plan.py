@@ -1,7 +1,5 @@
 """Mutants of `core/plan` and `model/plan.py`: pools and the address plan."""
 
-from __future__ import annotations
-
 from ringipam.core.plan.planner import Planner
 from ringipam.core.plan.pools import Pools
 from ringipam.model.plan import ForHosts

@@ -1,7 +1,5 @@
 """Mutants of `core/recovery`: replicas, and the leases of a lost disk."""
 
-from __future__ import annotations
-
 from ringipam.core.recovery.claims_after_reboot import ClaimsAfterReboot
 from ringipam.core.recovery.recovery import Recovery
 from ringipam.core.recovery.replica_merge import ReplicaMerge

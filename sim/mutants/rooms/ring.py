@@ -1,7 +1,5 @@
 """Mutants of `core/ring`: the join of rings, their normal form, and the free space."""
 
-from __future__ import annotations
-
 from ringipam.core.members.gossip import Gossip
 from ringipam.core.ring import ring
 from ringipam.core.ring.fingerprint import encode_range, salted_hash

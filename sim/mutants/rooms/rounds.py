@@ -1,7 +1,5 @@
 """Mutants of `core/rounds`: leaving, removals and new ranges."""
 
-from __future__ import annotations
-
 from ringipam.core.rounds.adoption import Adoption
 from ringipam.core.rounds.leaving import Leaving
 from ringipam.core.rounds.outcomes import Outcomes

@@ -1,7 +1,5 @@
 """Mutants of `core/unleased`: gateways, probes, and addresses in use without a lease."""
 
-from __future__ import annotations
-
 from ringipam.core.unleased.addresses import UnleasedAddresses
 from ringipam.core.unleased.gateways import Gateways
 from ringipam.core.unleased.probes import ProbeExchange

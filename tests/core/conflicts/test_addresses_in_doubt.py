@@ -1,7 +1,5 @@
 """What a host says and does about addresses that another one may use too."""
 
-from __future__ import annotations
-
 from unittest.mock import ANY
 
 import pytest

@@ -1,7 +1,5 @@
 """An old disk issues an address again. `conflicts` names the first holder until it has stopped using it."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import allocate_all, in_doubt, leased
 from support.two_rings import give_up, two_rings

@@ -1,7 +1,5 @@
 """Addresses in doubt: their holder tells the owner, and an operator resolves the conflict (docs/design.md)."""
 
-from __future__ import annotations
-
 from unittest.mock import ANY
 
 import pytest

@@ -1,7 +1,5 @@
 """`--take` drops no user if a message is lost that the owner has sent ahead of its answer (S34)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.keepers import granted_while_cut_off, issued_while_cut_off, part

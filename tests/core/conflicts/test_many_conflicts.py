@@ -1,7 +1,5 @@
 """Beyond the limit, a conflict covers more than the addresses in doubt: all of them, but nothing outside a range."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.verbs import answer

@@ -1,7 +1,5 @@
 """A conflict ends only when the host that reported it agrees, or is gone."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """Two peers that compare their rings and member lists find every difference, and send little else."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 import pytest

@@ -1,7 +1,5 @@
 """Among many linked members, a change costs each host two messages, and still reaches all if the push does not."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The list of members gives the same answers, whatever it was asked before."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

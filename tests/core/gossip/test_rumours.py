@@ -1,7 +1,5 @@
 """A rumour reaches all peers quickly, and nearly all of them only once."""
 
-from __future__ import annotations
-
 from math import log2
 
 from ringipam.core.gossip.rumours import FETCH_TIMEOUT_MS, FETCHABLE_MS, OFFERS_MAX, Rumours

@@ -1,7 +1,5 @@
 """A block belongs to its holder as a whole, also on a host that has lost data, and after its release."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

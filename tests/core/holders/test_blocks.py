@@ -1,7 +1,5 @@
 """Leases of whole blocks, and requests that are restricted by a span, excluded addresses or labels."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 from support.peers import B

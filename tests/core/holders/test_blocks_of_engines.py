@@ -1,7 +1,5 @@
 """A block in which a container engine issues addresses by itself ends only when the engine has given it up (S42)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.verbs import answer, refusal

@@ -1,7 +1,5 @@
 """An ADD gets only a lease whose former namespace it has checked (S39)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.solo import Solo

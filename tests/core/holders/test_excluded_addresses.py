@@ -1,7 +1,5 @@
 """A machine can have an address that hosts were launched to exclude. It rests like any other, and stays excluded."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

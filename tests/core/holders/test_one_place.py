@@ -1,7 +1,5 @@
 """One place in the core decides who may begin to use an address, and when it is free again."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Ids under which ringipam itself has addresses cannot be used, or given up, by anybody else."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.api.leases import Allocate, AllocateAll, ClaimAddress

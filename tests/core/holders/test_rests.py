@@ -1,7 +1,5 @@
 """A resting address is issued last, and a strict rest goes on whatever happens to it meanwhile (safety.md S20)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Clones of a template whose daemon ran before there was a ring become hosts of their own (safety.md S13)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

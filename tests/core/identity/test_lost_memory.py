@@ -1,7 +1,5 @@
 """Hosts with lost or copied data (safety.md S12, S13), and `--on-restart verify`."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 from unittest.mock import ANY

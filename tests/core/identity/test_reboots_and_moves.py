@@ -1,7 +1,5 @@
 """After a reboot a host waits 20 s for its first member, and on another machine without a limit (S12, S13)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`rejoin` makes a fenced or removed host a new peer, which keeps its leases."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A host starts from the snapshot of a peer that is removed, and becomes a new peer by itself (S34)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from support.blocks import lost

@@ -1,7 +1,5 @@
 """Users keep their addresses if all hosts of a ring become new peers, which forget all but their own leases."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """With `--on-restart verify`, a host issues nothing until all other members have said what they remember of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import deepcopy
 from dataclasses import replace

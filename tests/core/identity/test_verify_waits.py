@@ -1,7 +1,5 @@
 """What `--on-restart verify` waits for, and what goes on meanwhile (S12, S27)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

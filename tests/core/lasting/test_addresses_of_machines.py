@@ -1,7 +1,5 @@
 """The address of a removed machine rests until its DHCP client has to ask again (S38)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import apply, lease_for, leased
 from support.removed_machines import OFFERED_MS, removed

@@ -1,7 +1,5 @@
 """An owner repeats its answers to questions that come twice. None confirms a lease that has ended (S29)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.verbs import answer, refusal, submit, until

@@ -1,7 +1,5 @@
 """Devices and machines outside the cluster's hosts keep their addresses until an operator ends that."""
 
-from __future__ import annotations
-
 import pytest
 from support.absences import remove
 from support.holders import allocate_all, in_doubt, leased

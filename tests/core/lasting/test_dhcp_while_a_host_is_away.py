@@ -1,7 +1,5 @@
 """Machines keep their addresses if a host misses a change of a pool or of a DHCP server."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import lease_for
 from support.verbs import answer, cut_off, refusal

@@ -1,7 +1,5 @@
 """Two hosts with the same name share no device, gateway or address of their own."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from support.holders import lease_for, leased

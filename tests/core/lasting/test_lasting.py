@@ -1,7 +1,5 @@
 """Users and machines keep their addresses, whatever happens to a host (safety.md S29)."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests when a member confirms its copy of a lasting lease, and that removals find the copies (safety.md S29)."""
 
-from __future__ import annotations
-
 from msgspec import structs
 from support.peers import ALL, B
 from support.removal import HALF, A, X, answered, asking, coordinator, entry, gossip, member, only, promise

@@ -1,7 +1,5 @@
 """The lease of a user goes on until its end is heard of, whoever owns the address by then (safety.md S29)."""
 
-from __future__ import annotations
-
 from support.holders import leased
 from support.solo import ip
 from support.verbs import answer, refusal, submit, until

@@ -1,7 +1,5 @@
 """The guest of a user or machine moves between hosts, and is never admitted on two of them (S47)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

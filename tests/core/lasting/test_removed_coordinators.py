@@ -1,7 +1,5 @@
 """A coordinator is removed before any host has heard of its takeover. Later it is started with its data (S29)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.interruptions import removed_unannounced, small_world

@@ -1,7 +1,5 @@
 """One host keeps the lease of a user from another ring while the owner of the address is off (S36)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

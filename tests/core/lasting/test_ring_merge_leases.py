@@ -1,7 +1,5 @@
 """Users and machines of a ring that is given up keep their addresses (docs/operations/two-rings.md)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

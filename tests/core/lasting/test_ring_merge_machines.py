@@ -1,7 +1,5 @@
 """The address of a removed machine also rests in the ring that stays, which lacks its pool (S38, "Two rings")."""
 
-from __future__ import annotations
-
 import pytest
 from support.former_machines import NET, with_a_machine
 from support.holders import leased

@@ -1,7 +1,5 @@
 """A host that changes to another ring joins the one that its operator has named, although a third one dials it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The allocator behaves like a dictionary of leases, for any order of requests, grants, restarts and waiting times."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Answers and lists show the leases that were asked for, each once, and none that has ended."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 from msgspec.structs import replace

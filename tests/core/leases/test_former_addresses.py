@@ -1,7 +1,5 @@
 """A request gets a former address back before all others, but only if this host could issue that address anyway."""
 
-from __future__ import annotations
-
 import pytest
 from support.conflicts import remove
 from support.holders import leased

@@ -1,7 +1,5 @@
 """A lease with as many labels as it can have still has room for the notes of ringipam, also in messages."""
 
-from __future__ import annotations
-
 from support.holders import leased
 from support.verbs import answer, answer_or_refusal
 

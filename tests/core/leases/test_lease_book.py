@@ -1,7 +1,5 @@
 """The index of leases is the same whether it is built at once or updated lease by lease."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from ipaddress import ip_address, ip_network
 from random import Random

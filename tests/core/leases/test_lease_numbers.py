@@ -1,7 +1,5 @@
 """Lease numbers are unique and ascending, and are drawn so that recorded seeds still give the same runs."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """A host that has just started shows users and devices as the other members know them."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.solo import ip

@@ -1,7 +1,5 @@
 """`reconcile` releases the leases of containers that are missing in a list, and keeps all that the list cannot name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

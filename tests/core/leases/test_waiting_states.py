@@ -1,7 +1,5 @@
 """A waiting item names what it waits for, and a grant ends the wait (docs/design.md, "The way of an allocation")."""
 
-from __future__ import annotations
-
 from support.solo import ME, Solo, claim, ip
 
 from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, Leased

@@ -1,7 +1,5 @@
 """What calm hosts leave out, and what they still do in time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

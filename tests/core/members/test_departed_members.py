@@ -1,7 +1,5 @@
 """Members that have left slow nothing down, and count towards no limit."""
 
-from __future__ import annotations
-
 import pytest
 from support.solo import Solo
 

@@ -1,7 +1,5 @@
 """Which hosts are dialled and probed, and what `forget` changes."""
 
-from __future__ import annotations
-
 import pytest
 from support.peers import C
 from support.solo import Solo

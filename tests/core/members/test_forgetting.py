@@ -1,7 +1,5 @@
 """Hosts forget deleted documents, and nothing that was deleted comes back (safety.md S48)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The rules of safety.md for forming one ring (S5, S25), and for keeping two apart (S6)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Hosts link and form a ring although greetings are lost or cross each other."""
 
-from __future__ import annotations
-
 from support.solo import Solo
 
 from ringipam.api.cluster import Forget, RemovePeers

@@ -1,7 +1,5 @@
 """A message that no correct peer sends changes nothing."""
 
-from __future__ import annotations
-
 import pytest
 from support.peers import C
 from support.solo import ME, Solo, ip

@@ -1,7 +1,5 @@
 """Hosts find each other, and remember whom an operator has named."""
 
-from __future__ import annotations
-
 from support.solo import Solo
 from support.verbs import answer
 

@@ -1,7 +1,5 @@
 """Among many members, few hosts dial a dead member quickly."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """The work of a peer does not grow with the number of members."""
 
-from __future__ import annotations
-
 from support.solo import Solo
 
 from ringipam.api.leases import Leases

@@ -1,7 +1,5 @@
 """Hosts in other spellings, and where that must not count."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

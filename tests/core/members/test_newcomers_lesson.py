@@ -1,7 +1,5 @@
 """Only one neighbour at a time tells a newcomer the whole ring."""
 
-from __future__ import annotations
-
 from support.solo import Solo, ip
 
 from ringipam.core.members.lesson import NEWCOMER_MS, TEACHER_TIMEOUT_MS

@@ -1,7 +1,5 @@
 """A PEER that only joins rings agrees to a new one only if it waits for no other (safety.md S5)."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """A host that is slow accuses nobody, a flapping member is left alone, and a loss is noticed as fast as ever."""
 
-from __future__ import annotations
-
 from support.solo import Solo
 
 from ringipam.core.events import DeadlinePassed

@@ -1,7 +1,5 @@
 """Counts what hosts do at rest and for a newcomer."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from support.solo import Solo

@@ -1,7 +1,5 @@
 """A host learns which members have stored a document and act on it."""
 
-from __future__ import annotations
-
 from support.verbs import until
 from support.worlds import with_old_host, world_of
 

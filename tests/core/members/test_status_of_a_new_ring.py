@@ -1,7 +1,5 @@
 """A ring that is just forming raises no alarm. Kubernetes logs the reason of each host that is not ready."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

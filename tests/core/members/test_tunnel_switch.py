@@ -1,7 +1,5 @@
 """The switch of the tunnels, and the lease of a host's address in them (S44). The tests take the daemons' part."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,8 +1,6 @@
 """Peers of different releases: the protocol of a link, ignored messages, and refusals (docs/design/members.md,
 "Gossip")."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """An added range may be a network of devices. It does not become the default, and has no routes until it is used."""
 
-from __future__ import annotations
-
 import pytest
 from support.solo import ip
 from support.verbs import answer, lose_disk, restart

@@ -1,7 +1,5 @@
 """A range that one pool covers comes last for requests that name no pool or subnet."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

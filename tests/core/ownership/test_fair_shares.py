@@ -1,7 +1,5 @@
 """A host gets a share of each range and of each network that it uses, and more when it has used most of a share."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

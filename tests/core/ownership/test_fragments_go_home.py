@@ -1,7 +1,5 @@
 """Small free ranges are granted to the owner of a neighbouring range, so that the ring becomes small again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 

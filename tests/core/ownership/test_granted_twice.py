@@ -1,7 +1,5 @@
 """An old disk or a clone grants an address again, and both hosts give it to a user. Neither user is forgotten."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import in_doubt, leased
 from support.verbs import answer, answer_or_refusal, refusal

@@ -1,7 +1,5 @@
 """A grant is made once, by the owner, and keeps the rests of its addresses."""
 
-from __future__ import annotations
-
 import pytest
 from support.peers import C
 from support.solo import ME, Solo, ip, request

@@ -1,7 +1,5 @@
 """A host keeps the addresses that it searches for on behalf of a waiting request."""
 
-from __future__ import annotations
-
 from support.peers import B
 from support.solo import Solo, granted, request
 from support.strangers import Network, allocate

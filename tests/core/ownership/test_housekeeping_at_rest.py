@@ -1,7 +1,5 @@
 """Housekeeping searches the ring for tokens to merge only after it has changed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A host gets every block that is wholly free on one other host, and no block goes back and forth."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Which host forwards packets to which addresses: owners, and hosts whose containers use addresses of others."""
 
-from __future__ import annotations
-
 from support.disputes import with_carried_leases
 from support.peers import B, C
 from support.solo import Solo, ip

@@ -1,7 +1,5 @@
 """Errors about ranges: hosts without any, options that fit no range of the ring, and ranges that cannot be added."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A range in which other hosts have only resting addresses does not keep a request from the next range."""
 
-from __future__ import annotations
-
 from support.peers import B
 from support.solo import Solo, granted
 

@@ -1,7 +1,5 @@
 """The rules of safety.md for allocation and gossip, each with a message or moment that could break it."""
 
-from __future__ import annotations
-
 from msgspec import structs
 from support.peers import B, C
 from support.solo import ME, Solo, claim, granted, ip, request

@@ -1,7 +1,5 @@
 """A search for space goes on until it finds the owner, and ends."""
 
-from __future__ import annotations
-
 from support.peers import B, C
 from support.solo import ME, Solo, ip, request
 

@@ -1,7 +1,5 @@
 """Parts of rules that other rules back up in the usual stories. These tests look at each part by itself."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 from support.holders import leased

@@ -4,8 +4,6 @@ tests/ring checks ties and lost ranges as properties of the join. The tests here
 the same messages. They also cover removals that two operators order at once, and removals of live hosts.
 """
 
-from __future__ import annotations
-
 import pytest
 from support.peers import B
 from support.rings import conflicts, ring_of, segment

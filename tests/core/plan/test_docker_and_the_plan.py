@@ -1,7 +1,5 @@
 """Docker's driver reads the plan only once its host has caught up with it (safety.md S40)."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

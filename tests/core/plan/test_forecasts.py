@@ -1,7 +1,5 @@
 """Steady growth gives a forecast and a warning. A burst that has ended gives neither."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

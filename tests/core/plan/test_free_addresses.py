@@ -1,7 +1,5 @@
 """`status`, `peers` and `usage` count the same addresses as free. The metrics and `range list` show their figures."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

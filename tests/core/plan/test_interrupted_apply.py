@@ -1,7 +1,5 @@
 """A plan that only a silent host knows does not replace one that was applied later (safety.md S40)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import allocate_all
 from support.verbs import answer, cut_off, submit, warnings

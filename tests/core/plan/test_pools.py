@@ -1,7 +1,5 @@
 """Pools say what addresses are for, and the ring still decides who issues them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from support.holders import leased

@@ -1,7 +1,5 @@
 """Pools and networks that come and go one by one give the same answers as if all had been read at once."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

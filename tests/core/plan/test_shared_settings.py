@@ -1,7 +1,5 @@
 """All hosts agree on the address plan, whoever changes it (V5)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

@@ -1,7 +1,5 @@
 """`usage` never shows more than a range or pool has, says how old its figures are, and asks only when it is asked."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

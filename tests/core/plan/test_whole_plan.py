@@ -1,7 +1,5 @@
 """A host learns a change of the address plan as a whole, and after a start before it issues (S40)."""
 
-from __future__ import annotations
-
 import pytest
 from support.solo import Solo, ip
 from support.verbs import answer, cut_off

@@ -1,7 +1,5 @@
 """A block and the containers in it keep their addresses when their host has lost data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from support.holders import allocate_all, lease_for

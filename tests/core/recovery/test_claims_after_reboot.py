@@ -1,7 +1,5 @@
 """Claims and blocks outlive lost data and a reboot: the removal of the old peer gives them back to their host (S41)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """An old disk leases an address that was claimed for somebody else since, and the host was rebooted (S27, S34)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

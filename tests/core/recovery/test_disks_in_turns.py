@@ -1,7 +1,5 @@
 """Two data directories of one host take turns, as when a mount is missing at some starts (S27)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Docker keeps its networks over a reboot. After lost data, their blocks and gateways come back like claims (S41)."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

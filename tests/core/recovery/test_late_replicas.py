@@ -1,7 +1,5 @@
 """A host that has lost data also gets the leases of a replica that was out of reach at first (S27)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A clock that was set back costs no lease of a late replica (S27)."""
 
-from __future__ import annotations
-
 import pytest
 from support.late_replicas import assert_kept, lose
 from support.verbs import answer, restart

@@ -1,7 +1,5 @@
 """A replica is judged by what its holder knows of grants, not by an older ring (S27)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.late_replicas import lose

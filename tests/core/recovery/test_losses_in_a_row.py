@@ -1,7 +1,5 @@
 """A lease that is running, and that a replica has, comes back however the hosts fail in between (S27)."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """A host whose disk is lost or old gets its leases back from their replicas (S27)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from support.lost_disks import OTHERS, user_forgotten

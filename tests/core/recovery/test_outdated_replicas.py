@@ -1,7 +1,5 @@
 """An outdated replica that is read late brings back no lease that a newer replica lacks (S27)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.late_replicas import lose

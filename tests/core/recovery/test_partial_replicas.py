@@ -1,7 +1,5 @@
 """A holder that fails while it catches up has the latest leases, and lacks earlier ones. None of them is lost (S27)."""
 
-from __future__ import annotations
-
 import pytest
 from support.late_replicas import DISKS, lose
 from support.partial_replicas import parted_replicas

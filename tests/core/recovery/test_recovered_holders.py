@@ -1,7 +1,5 @@
 """A host that gets its leases back from copies hides no address that two containers use."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

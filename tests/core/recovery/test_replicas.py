@@ -1,7 +1,5 @@
 """Each host's leases are known on other hosts, and outlive their host."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

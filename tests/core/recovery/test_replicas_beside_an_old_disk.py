@@ -1,7 +1,5 @@
 """What a host does with an old disk, before anybody notices, does not cost it the newer replica (S27)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What did not run on a removed host keeps its address, until it is claimed on another host or released (S45, S46)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

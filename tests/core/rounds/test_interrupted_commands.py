@@ -1,7 +1,5 @@
 """A command was interrupted, or only its own host knows of it. What operators do next gives no address two holders."""
 
-from __future__ import annotations
-
 import pytest
 from support.conflicts import conflict
 from support.holders import allocate_all, in_doubt, leased

@@ -1,7 +1,5 @@
 """A removal or a new range gives nobody an address that is leased, even if its host was away."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """The rules for a host that leaves (safety.md S11), each with a message or moment that could break it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """While a member may still run a release that cannot talk to this one, nobody is removed (safety.md S31)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import msgpack

@@ -1,7 +1,5 @@
 """What members and coordinators promise in a round, and when a promise ends."""
 
-from __future__ import annotations
-
 import pytest
 from support.peers import ALL, B
 from support.removal import HALF, A, X, answered, asking, coordinator, entry, fenced, gossip, member, promise

@@ -1,7 +1,5 @@
 """A range is added to a running cluster once, and only if every member agrees."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 from typing import Any

@@ -3,8 +3,6 @@
 In all tests X is dead, and A, B and C are members. In the order of ids, A comes before this peer and Z after it.
 """
 
-from __future__ import annotations
-
 import pytest
 from support.peers import ALL, B
 from support.removal import (

@@ -1,7 +1,5 @@
 """The rules for the coordinator of a removal (safety.md S4, S8, S9, S24)."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 import pytest

@@ -1,7 +1,5 @@
 """The former peers of hosts that have lost their disks can be named and removed."""
 
-from __future__ import annotations
-
 from support.verbs import lose_disk, submit
 
 from ringipam.api.cluster import RemovePeers

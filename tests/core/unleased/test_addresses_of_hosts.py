@@ -1,7 +1,5 @@
 """A host gives its own addresses to no container, also if it has not told them to the others (S37)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import allocate_all, apply, in_doubt, leased
 from support.solo import ip

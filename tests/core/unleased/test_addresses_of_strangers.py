@@ -1,7 +1,5 @@
 """An address that something else on the network uses gets no new holder, and keeps the one that it has (S37)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

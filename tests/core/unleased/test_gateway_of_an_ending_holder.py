@@ -1,7 +1,5 @@
 """A gateway whose holder ends while the members are asked is kept from users like any other (S37)."""
 
-from __future__ import annotations
-
 from support.holders import leased
 from support.verbs import answer, refusal
 from support.worlds import world_of

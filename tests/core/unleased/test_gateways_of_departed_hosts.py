@@ -1,7 +1,5 @@
 """The gateway of a container network stays on its bridge when its host departs, so nobody else is given it (S37)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 

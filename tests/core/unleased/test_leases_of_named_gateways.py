@@ -1,7 +1,5 @@
 """The first host that takes a gateway which CNI names leases it, as it may never tell the others (safety.md S37)."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """DHCP gives no machine an address that other hardware or a host uses (S37)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

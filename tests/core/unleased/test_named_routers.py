@@ -1,7 +1,5 @@
 """A gateway that a CNI network names, and that is not on the host, is not issued (S37)."""
 
-from __future__ import annotations
-
 from support.holders import allocate_all
 from support.solo import ip
 from support.verbs import answer, restart

@@ -1,7 +1,5 @@
 """No host takes a new gateway that may be in use, and nobody else gets one that a host is taking (S37)."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 

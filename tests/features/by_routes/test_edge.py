@@ -1,7 +1,5 @@
 """Hosts share addresses by routes alone, with the kernel's table as the database (docs/edge.md)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

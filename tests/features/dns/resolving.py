@@ -1,7 +1,5 @@
 """Asks DNS with `dig`, and runs an upstream server for the hosts of a test."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

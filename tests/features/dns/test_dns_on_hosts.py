@@ -1,7 +1,5 @@
 """Real daemons serve DNS to `dig`, Podman and the CNI plugins (docs/dns.md)."""
 
-from __future__ import annotations
-
 import json
 import random
 import signal

@@ -1,7 +1,5 @@
 """The DNS server on the loopback interface, in front of an upstream server that answers when the test lets it."""
 
-from __future__ import annotations
-
 import socket
 from collections import Counter
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Where a real daemon sends the questions that it cannot answer, and what happens to them at a start (docs/dns.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

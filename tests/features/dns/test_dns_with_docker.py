@@ -1,7 +1,5 @@
 """A plain `docker run` gets an address of the cluster, and a name (docs/dns.md)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

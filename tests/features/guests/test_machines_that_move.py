@@ -102,7 +102,7 @@ def test_a_machine_that_a_node_without_guests_has_leased_is_connected_on_a_host(
 def is_removed(host, peer):
     try:
         host.client.remove_peers(peer, off=True)
-    except (RequestError, NotReadyError):
+    except RequestError, NotReadyError:
         return False
     return True
 
@@ -110,7 +110,7 @@ def is_removed(host, peer):
 def is_connected(host, lease, namespace):
     try:
         host.client.connect_guest(lease, netns=namespace)
-    except (RequestError, NotReadyError):
+    except RequestError, NotReadyError:
         return False
     return True
 

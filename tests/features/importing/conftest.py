@@ -1,7 +1,5 @@
 """Real daemons on loopback, and a way to run commands against them in this process."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

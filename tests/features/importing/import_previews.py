@@ -1,7 +1,5 @@
 """Runs `import --dry-run` on a text."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Sample files and daemons for the tests of `import`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """No cell of `list --csv` is a formula, wherever a spreadsheet splits it, and `import` reads the list back."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

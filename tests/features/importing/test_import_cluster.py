@@ -1,7 +1,5 @@
 """What `import` does to real daemons: all or nothing, once, and back from their own lists."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """The configurations of dnsmasq, ISC dhcpd, Kea and keepalived: their ranges, quotes and included files."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

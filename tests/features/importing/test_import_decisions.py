@@ -1,7 +1,5 @@
 """What `import` decides from the answers of a daemon, before it changes anything."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from ipaddress import ip_address, ip_network

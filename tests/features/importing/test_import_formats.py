@@ -1,7 +1,5 @@
 """What `import --dry-run` makes of each format, also as people and programs save it."""
 
-from __future__ import annotations
-
 import io
 import json
 import zipfile

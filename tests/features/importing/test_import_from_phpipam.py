@@ -1,7 +1,5 @@
 """In the exports of phpIPAM and others, a column that describes a device does not name it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

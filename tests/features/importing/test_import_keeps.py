@@ -1,7 +1,5 @@
 """What an import finds there already is not ended by an earlier release that is still on its way (S29)."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Of the lease files of DHCP servers, only the leases that last are imported."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Kea's files are not quite JSON. What its lexer accepts is read, and what no Kea accepts is refused with its line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tables as people keep them by hand: nothing is lost without a word, and ordinary rows need no option."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """An import that meets other changes, or a signal, undoes only what it has done itself."""
 
-from __future__ import annotations
-
 import signal
 import time
 from argparse import Namespace

@@ -1,7 +1,5 @@
 """Running containers move from the real host-local to ringipam and back, as docs/from-host-local.md says."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`hand-back` learns of addresses that are in use although no host has an ordinary lease of them."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 

@@ -1,7 +1,5 @@
 """Real hosts that serve machines by DHCP."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The DHCP server of a killed daemon does not outlive the data that names it (S30)."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Machines get their addresses by DHCP, whatever happens to the hosts that serve them (docs/machines.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

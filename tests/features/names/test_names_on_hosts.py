@@ -1,7 +1,5 @@
 """Real daemons lease names by the command line, HTTP and the library, and `dig` finds them (docs/leased-names.md)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Iterator

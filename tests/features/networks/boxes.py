@@ -1,7 +1,5 @@
 """Sends packets and questions from containers, with the programs of this machine."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor

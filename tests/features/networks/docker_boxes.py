@@ -1,7 +1,5 @@
 """Hosts with a real Docker that has its usual firewall rules, and their containers as boxes."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Iterator

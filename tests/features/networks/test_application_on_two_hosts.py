@@ -3,8 +3,6 @@
 The tests share the hosts, and each leaves the site and staging running.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Docker networks of different names are apart on all hosts, with a real Docker (docs/docker.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A real daemon with thousands of networks: the operator's commands, and a filter that changes by elements."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Containers of one network reach each other, on whatever host, and other containers do not reach them."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import ExitStack
 from functools import partial

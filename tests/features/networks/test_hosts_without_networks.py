@@ -1,7 +1,5 @@
 """A host without networks pays nothing for the feature."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from pathlib import Path

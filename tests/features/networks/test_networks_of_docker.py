@@ -1,7 +1,5 @@
 """Real daemons keep the containers of a real Docker apart (docs/networks.md)."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

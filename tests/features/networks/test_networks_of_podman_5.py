@@ -1,7 +1,5 @@
 """Podman 5 with netavark joins networks, on two hosts with systemd (docs/networks.md)."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The tests share three hosts. h3 lacks the program `nft`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

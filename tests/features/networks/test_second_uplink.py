@@ -1,7 +1,5 @@
 """A member's published port is open on a second uplink whose answers are routed by marks, and only for strangers."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Real daemons keep the containers of tenants apart, in both families (docs/tenants.md)."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from functools import partial

@@ -1,7 +1,5 @@
 """A real API server with etcd and RBAC, on one host of a lab. Its Nodes have no kubelets."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The options for Kubernetes: bad values, an API server that answers wrongly, and the library."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -3,8 +3,6 @@
 The daemons wait a tenth of the usual time before a removal. With RINGIPAM_REAL_TIME=1 they wait the whole time.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

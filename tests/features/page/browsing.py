@@ -1,7 +1,5 @@
 """Three daemons with an address plan, and a Chromium on the first host. For the page's tests and its benchmark."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """A read token and a session of the page can only read. Other pages get nothing from a session."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

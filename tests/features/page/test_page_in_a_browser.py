@@ -3,8 +3,6 @@
 RINGIPAM_SCREENSHOTS=docs/img also writes the pictures of docs/page.md.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 The tests build on one cluster, and the first one sees it without networks and tunnels.
 """
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address
 

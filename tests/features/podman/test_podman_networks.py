@@ -1,7 +1,5 @@
 """`podman create` and `podman remove`, with a real Podman that uses netavark (docs/podman.md)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Kept addresses and pools by namespace, with real daemons, `ptp` and Podman (docs/kept-addresses.md)."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A cluster moves to another range with real daemons, CNI plugins and Docker (docs/operations/retire-a-range.md)."""
 
-from __future__ import annotations
-
 import json
 import sys
 from concurrent.futures import ThreadPoolExecutor

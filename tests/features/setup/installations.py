@@ -3,8 +3,6 @@
 They have none of this machine's container runtimes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pty

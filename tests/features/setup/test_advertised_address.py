@@ -1,7 +1,5 @@
 """`setup --advertise` takes only what another host could dial."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.errors import RequestError

@@ -1,7 +1,5 @@
 """Which role and which range `setup` chooses."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN

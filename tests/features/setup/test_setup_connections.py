@@ -1,7 +1,5 @@
 """`setup` connects what it finds on a host, and `uninstall` undoes that (docs/setup.md)."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

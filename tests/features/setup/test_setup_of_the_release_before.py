@@ -1,7 +1,5 @@
 """The files that `setup` wrote in the release before serve today's daemon and today's `setup`."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

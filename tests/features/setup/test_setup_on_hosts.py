@@ -1,7 +1,5 @@
 """`setup` and `uninstall` with real daemons, in namespaces (docs/setup.md)."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

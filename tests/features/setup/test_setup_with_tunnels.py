@@ -1,7 +1,5 @@
 """`setup` offers tunnels, prepares a host for them, and waits for handshakes (docs/setup.md#tunnels)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import tomllib

@@ -1,7 +1,5 @@
 """Hosts keep spare addresses ready on their interfaces, whatever happens to them (docs/spares.md)."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """A kernel can lack the modules that list sockets."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Real daemons on loopback that accept shared tokens, and a plan with two tenants."""
 
-from __future__ import annotations
-
 import json
 import sys
 from contextlib import closing

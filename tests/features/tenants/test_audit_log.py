@@ -1,7 +1,5 @@
 """The audit log has one line for each request that could change something, and no secret."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -1,7 +1,5 @@
 """Each kind of token reaches exactly the routes of a table, and the flag changes nothing for other callers."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

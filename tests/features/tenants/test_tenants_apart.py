@@ -1,7 +1,5 @@
 """Two tenants use one cluster of two real daemons, and neither reaches or learns what the other has."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from types import SimpleNamespace

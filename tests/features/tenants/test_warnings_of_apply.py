@@ -1,7 +1,5 @@
 """`apply` warns when leases get another tenant, or the whole plan goes. The hosts are simulated."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

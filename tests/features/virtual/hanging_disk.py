@@ -3,8 +3,6 @@
 It also lists the shared documents that it has stored in the file `stored`.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Sequence

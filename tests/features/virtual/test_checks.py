@@ -1,7 +1,5 @@
 """Health checks and hooks of groups, with real commands and servers."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import subprocess

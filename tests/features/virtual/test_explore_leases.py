@@ -3,8 +3,6 @@
 `test_explore.py` also runs the mutants of these rules.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

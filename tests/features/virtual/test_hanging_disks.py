@@ -1,7 +1,5 @@
 """Real daemons keep and move a virtual address while no disk answers, and name the slow disk (docs/groups.md)."""
 
-from __future__ import annotations
-
 import re
 import signal
 import sys

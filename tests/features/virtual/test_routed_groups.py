@@ -1,7 +1,5 @@
 """Routes to a virtual address inside a range lead to the host that has it up, whoever owns the address."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Virtual addresses under random faults are never up on two hosts, and come back (safety.md V1 to V5)."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.features.virtual.groups import Groups

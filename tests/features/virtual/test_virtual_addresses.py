@@ -1,7 +1,5 @@
 """A virtual address is never up on two hosts, and soon up elsewhere when its host fails (docs/groups.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

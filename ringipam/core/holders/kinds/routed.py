@@ -9,8 +9,6 @@ Two hosts must never both win an address (`may_keep`). The winner's lease must a
 replica holds its address only as `resumption` says.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from enum import Enum, auto
 from typing import NamedTuple

@@ -5,8 +5,6 @@ A spare address is leased and put on an interface ahead of time. It is `standby`
 address that has another holder by now. So a doubtful address is given up, unless a service uses it (S27).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from ringipam.core.holders.admission import Admission

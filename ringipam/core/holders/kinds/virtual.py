@@ -14,8 +14,6 @@ Outside the ranges nobody leases addresses. There, the network and the members a
 (features/virtual/first_start.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from ringipam.core import keys

@@ -15,8 +15,6 @@ host has no address that it may issue later. An address that this host does not 
 never chosen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 

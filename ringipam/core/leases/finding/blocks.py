@@ -13,8 +13,6 @@ A block comes from one owner. Free addresses of several hosts are not put togeth
 Blocks never overlap, and no block is chosen that covers this host's `--subnet` (safety.md S33).
 """
 
-from __future__ import annotations
-
 from ringipam.api.leases import AllocateBlock
 from ringipam.core.holders.silence import about_absent_owner
 from ringipam.core.leases.finding.common import BaseFinder

@@ -1,7 +1,5 @@
 """The rules that the finders of addresses, blocks and claims share: repeated requests, and when this host may issue."""
 
-from __future__ import annotations
-
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.core.holders.admission import Admission
 from ringipam.core.lasting.dhcp_servers import Servers

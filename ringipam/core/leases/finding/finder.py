@@ -7,8 +7,6 @@
 The allocator calls both methods. An attempt may ask other hosts for space, but it never creates a lease.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, ClaimAddress

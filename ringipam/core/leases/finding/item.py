@@ -11,8 +11,6 @@ Every attempt begins at the top, so any state can follow any other. Nothing is r
 request may take the address that an item has found. Only its search for space stays open.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from msgspec import Struct

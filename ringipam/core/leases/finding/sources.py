@@ -12,8 +12,6 @@ The sources depend on the ranges and on the address plan. If either changes whil
 chosen again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct

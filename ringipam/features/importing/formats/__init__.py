@@ -1,7 +1,5 @@
 """Recognises the format of a file by its content, and reads it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

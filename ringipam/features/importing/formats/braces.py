@@ -1,7 +1,5 @@
 """Parses configuration files with nested braces, as those of ISC dhcpd and keepalived."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import NamedTuple

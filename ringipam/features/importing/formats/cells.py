@@ -1,7 +1,5 @@
 """Tells what the text of a cell is."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

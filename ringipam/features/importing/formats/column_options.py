@@ -5,8 +5,6 @@ If the import would ask which column has the role, and offers that letter or `no
 question and leaves the other tables alone. Otherwise it applies to all tables. If several options fit, the last wins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Finds out what the columns of a table mean: by the operator's word, by their titles, or by their content."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads what Weave Net and Docker say about the containers of this host."""
 
-from __future__ import annotations
-
 from msgspec import Struct, field
 
 from ringipam.features.importing.formats.running import Running

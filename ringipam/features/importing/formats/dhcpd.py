@@ -1,7 +1,5 @@
 """Reads the reservations and subnets of ISC dhcpd."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Reads the reservations and ranges of dnsmasq."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Iterator

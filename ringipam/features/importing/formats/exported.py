@@ -1,7 +1,5 @@
 """Reads the table that `ringipam list --csv` and `--xlsx` write."""
 
-from __future__ import annotations
-
 from msgspec import DecodeError, json
 
 from ringipam.errors import RequestError
@@ -53,7 +51,7 @@ def _read_lease(place: str, cells: dict[str, str], found: Found) -> None:
     holder, class_ = cells["id"], cells["class"]
     try:
         labels = check_labels(json.decode(cells["labels"] or "{}"))
-    except (DecodeError, RecursionError):
+    except DecodeError, RecursionError:
         raise RequestError(f"the labels are not JSON: {cells['labels'][:80]!r}") from None
     if spare_pool(holder) and labels.get(STATE) == ACTIVE:
         if class_ == BLOCK:

@@ -1,7 +1,5 @@
 """Reads keepalived.conf and vippy.conf, whose virtual addresses become groups of the address plan."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

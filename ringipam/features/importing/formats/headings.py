@@ -1,7 +1,5 @@
 """Reads the subnet and the gateway that headings name, as `Office 10.41.0.0/24` or the rows of a title block do."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ It has a directory for each network. In it, each address is a file with the cont
 lines, `last_reserved_ip.N` has the latest address of the Nth set of ranges, and `lock` is held during a change.
 """
 
-from __future__ import annotations
-
 import fcntl
 import re
 import time

@@ -1,7 +1,5 @@
 """Reads /etc/hosts."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 They are not read by default: the configuration may be a copy from another host, where the same path is another file.
 """
 
-from __future__ import annotations
-
 import glob
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -6,8 +6,6 @@ plain JSON, in which each object has its place under the key `@`.
 A part of a configuration, as an included file has it, can be read by itself.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from bisect import bisect_right

@@ -4,8 +4,6 @@ Kea's file is a journal. Each change adds a row, and the last row of an address 
 empty file, and keeps the earlier rows in files beside it.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import time

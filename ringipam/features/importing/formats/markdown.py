@@ -1,7 +1,5 @@
 """Turns the tables of a Markdown page into rows of plain texts."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Iterator

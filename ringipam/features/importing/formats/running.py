@@ -1,7 +1,5 @@
 """Finds the running containers of this host by their addresses, and labels their leases as a CNI ADD would."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ A table begins with a row of column titles, except perhaps the first. A row with
 block, with rows such as `Network: | 10.41.0.0/24`, is turned into headings.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tells JSON, XML, YAML and other structured files from tables. Read as a table, they would give nonsense."""
 
-from __future__ import annotations
-
 import re
 
 from ringipam.features.importing.formats import markdown

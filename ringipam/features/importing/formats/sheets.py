@@ -1,7 +1,5 @@
 """Turns CSV, Markdown, XLSX and XLS into rows of texts, within limits."""
 
-from __future__ import annotations
-
 import csv
 import io
 import posixpath

@@ -4,8 +4,6 @@ A row is free only if it says so, or if it has nothing but an address and the op
 wrongly taken for used is lost to others. One that is wrongly taken for free gets two users.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Tells the role of a column by its title, in English or German."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache

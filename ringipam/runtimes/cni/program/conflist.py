@@ -1,7 +1,5 @@
 """The network that `cni install` writes, and how it knows a file as one of its own."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -63,7 +61,7 @@ def is_ours(content: bytes) -> bool:
         subnets = [ranges[0]["subnet"] for ranges in ipam.get("ranges", [[ipam]] if "subnet" in ipam else [])]
         network = Network(found["name"], subnets, mtu=chosen.get("mtu", MTU), masquerades=chosen.get("ipMasq", True))
         return found in _ever_written(replace(network, by_namespace="byNamespace" in ipam))
-    except (ValueError, LookupError, TypeError, AttributeError, RequestError):
+    except ValueError, LookupError, TypeError, AttributeError, RequestError:
         return False
 
 

@@ -4,8 +4,6 @@ A daemon that keeps routes overrides the policy of a forward chain. It overrides
 table or the other variant of iptables. If a rule may let the packets pass, we assume that it does.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

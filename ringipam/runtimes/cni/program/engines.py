@@ -4,8 +4,6 @@ It reads their files and runs `podman --version`. It opens no socket. A runtime 
 does not count: Podman beside a kubelet builds images, and containerd beside Docker and Podman belongs to Docker.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Installs the CNI program, and a network that uses it, where a container runtime looks for them, or removes both."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -219,7 +217,7 @@ def _planned(path: Path, content: bytes, mode: int) -> File:
             missing_bits = mode & 0o111 & ~os.fstat(there.fileno()).st_mode
             is_executable = missing_bits == 0
             is_same = is_executable and not path.is_symlink() and there.read() == content
-    except (FileNotFoundError, NotADirectoryError):  # the latter if a file is where the directory should be
+    except FileNotFoundError, NotADirectoryError:  # the latter if a file is where the directory should be
         is_same = False
     except OSError as error:
         raise RequestError(f"cannot read {path}: {error.strerror}") from None

@@ -1,7 +1,5 @@
 """Finds what will keep the network of `cni install` from being used, or from working. It changes nothing."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """What `cni install` learns from the daemon, and the MTU that it gives to containers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Nodes whose addresses are unique by routes, in a network namespace."""
 
-from __future__ import annotations
-
 import ctypes
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """A claim by routes outlives a reboot: its holder may use the address without asking (docs/edge.md)."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from msgspec.structs import replace

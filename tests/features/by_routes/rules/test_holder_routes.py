@@ -1,7 +1,5 @@
 """Addresses that are unique by routes keep their routes, or others would take them (docs/edge.md)."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import suppress
 from dataclasses import replace

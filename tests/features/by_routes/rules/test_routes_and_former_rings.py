@@ -1,7 +1,5 @@
 """A network of a ring that was given up becomes one that is shared by routes (docs/operations/two-rings.md)."""
 
-from __future__ import annotations
-
 import pytest
 from routed_nodes import daemon, in_own_network
 from support.holders import leased

@@ -1,7 +1,5 @@
 """A range is added over addresses by routes just after their host has started (S26)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.solo import ip

@@ -1,7 +1,5 @@
 """An address that is unique by routes meets a failing disk, or a group (docs/edge.md)."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Leases from an old disk or a replica neither end nor take over the routes of later ones (docs/edge.md)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from math import inf
 

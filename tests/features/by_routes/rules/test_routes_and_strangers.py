@@ -1,7 +1,5 @@
 """An address that something else on the network uses is not chosen by routes (S37)."""
 
-from __future__ import annotations
-
 from support.solo import Solo, ip
 from support.strangers import PRINTER, Network
 

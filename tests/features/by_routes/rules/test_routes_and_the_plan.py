@@ -1,7 +1,5 @@
 """The plan changes while a container waits for an address by routes, or after it has got one (docs/edge.md)."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

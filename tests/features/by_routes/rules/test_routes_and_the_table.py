@@ -1,7 +1,5 @@
 """Null routes and policy rules hide routes from a lookup. They count all the same (docs/edge.md)."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from routed_nodes import daemon, in_own_network, publish_elsewhere, run_ip, site

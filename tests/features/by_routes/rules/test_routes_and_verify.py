@@ -1,7 +1,5 @@
 """With `--on-restart verify`, an old disk gives nobody an address by routes: it may lack a range there (S12)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

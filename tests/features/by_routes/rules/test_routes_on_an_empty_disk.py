@@ -1,7 +1,5 @@
 """A request by routes that comes before its host knows the plan still follows its pool."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The routes of an address go when somebody ends its lease, and stay if that is only lost (docs/edge.md)."""
 
-from __future__ import annotations
-
 import pytest
 from routed_nodes import Node, daemon, flush, in_own_network, lease, pass_time, routed, run_ip, site
 from support.verbs import lose_disk

@@ -1,7 +1,5 @@
 """Hosts that share addresses by routes alone never keep one twice (docs/edge.md)."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

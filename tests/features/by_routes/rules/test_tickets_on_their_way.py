@@ -1,7 +1,5 @@
 """Other hosts always see a ticket of the host that has won an address (docs/edge.md, "How two hosts decide")."""
 
-from __future__ import annotations
-
 import ctypes
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """What the server answers, and what it passes on."""
 
-from __future__ import annotations
-
 import random
 
 import dns.flags

@@ -1,7 +1,5 @@
 """`dns list` shows the state of each record, and with `--hosts` what DNS answers (docs/dns.md)."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which networks of Docker cannot reach the DNS server."""
 
-from __future__ import annotations
-
 import msgspec
 
 from ringipam.features.dns.docker_networks import Network, cut_off

@@ -1,7 +1,5 @@
 """Names cost few messages, also if hosts are silent or busy (docs/design/features.md)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from typing import NamedTuple

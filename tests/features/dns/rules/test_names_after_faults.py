@@ -3,8 +3,6 @@
 `RINGIPAM_NAME_SEEDS=500` tries more seeds.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from itertools import combinations

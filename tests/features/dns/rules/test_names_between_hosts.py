@@ -1,7 +1,5 @@
 """Hosts that serve DNS know the names of all hosts, and no name outlives its lease (docs/dns.md)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import leased
 from support.verbs import answer, cut_off, refusal, restart, submit, until, warnings

@@ -1,7 +1,5 @@
 """A container finds no name of another tenant or Docker network, and no machine in place of a container."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Names are subscribed to: they cost nothing that grows at rest, and what is lost is repaired (docs/dns.md)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

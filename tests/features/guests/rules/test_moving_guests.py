@@ -1,7 +1,5 @@
 """Machines move while the faults of the strict profile strike. `python -m sim guests` runs 200 such seeds."""
 
-from __future__ import annotations
-
 from sim.commands.features import run_with
 from sim.features.guests.daemon import STRICT
 from sim.features.guests.moving import SITUATIONS

@@ -1,7 +1,5 @@
 """Simulated clusters with a machine."""
 
-from __future__ import annotations
-
 from support.solo import Solo, keeping_copies
 
 from ringipam.api.cluster import Apply

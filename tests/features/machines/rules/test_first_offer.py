@@ -1,7 +1,5 @@
 """A DHCP server offers a new address only once the lease would outlive its host (S30)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """Two pools with DHCP become one while a host is off (S30)."""
 
-from __future__ import annotations
-
 from support.holders import leased
 from support.verbs import answer
 from support.worlds import world_of

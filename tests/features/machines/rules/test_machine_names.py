@@ -1,7 +1,5 @@
 """Machines in another case, and where that must not count."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from machine_worlds import MAC, OTHER, address_of, with_machine

@@ -1,7 +1,5 @@
 """Machines keep their addresses and get them by DHCP, and users keep floating ones."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

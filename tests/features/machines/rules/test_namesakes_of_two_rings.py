@@ -1,7 +1,5 @@
 """A machine of a ring that is given up is not taken for its namesake in the ring that stays (safety.md S36)."""
 
-from __future__ import annotations
-
 import pytest
 from support.holders import allocate_all, confirm_renamed, leased
 from support.two_rings import FAR, MAC, OTHER, STAYS, give_up, two_rings

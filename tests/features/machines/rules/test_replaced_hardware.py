@@ -1,7 +1,5 @@
 """An address stays with the new hardware of a machine, also if some host has not heard of that (S30)."""
 
-from __future__ import annotations
-
 import pytest
 from support.former_machines import with_a_machine
 from support.holders import in_doubt, leased

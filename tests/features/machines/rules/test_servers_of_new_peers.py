@@ -1,7 +1,5 @@
 """A DHCP server goes on when its host becomes a new peer, so the members go on asking it (S30)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from support.holders import leased

@@ -1,7 +1,5 @@
 """Simulated clusters with two pools, and the commands about names."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from support.verbs import answer, until

@@ -1,7 +1,5 @@
 """A name comes and goes with the lease of its address (docs/leased-names.md)."""
 
-from __future__ import annotations
-
 import pytest
 from name_worlds import (
     POOLS,

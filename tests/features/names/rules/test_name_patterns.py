@@ -1,7 +1,5 @@
 """Patterns count, number and compare their names as a regular expression with the same text would."""
 
-from __future__ import annotations
-
 import re
 from itertools import product
 from random import Random

@@ -1,7 +1,5 @@
 """Some runs of the strict profile have names, and their checker notices planted bugs (sim/features/names)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 

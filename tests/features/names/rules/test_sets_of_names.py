@@ -1,7 +1,5 @@
 """Sets are added and removed with all members, so that no name belongs to two addresses (features/names/changes.py)."""
 
-from __future__ import annotations
-
 import pytest
 from name_worlds import (
     GOSSIP,

@@ -1,7 +1,5 @@
 """Simulated hosts that can keep networks apart."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

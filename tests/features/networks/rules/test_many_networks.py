@@ -1,7 +1,5 @@
 """A plan grows to 4,096 pools and networks, but only to 256 while a member may run release 0.6."""
 
-from __future__ import annotations
-
 from cProfile import Profile
 from dataclasses import replace
 

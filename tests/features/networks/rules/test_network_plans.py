@@ -1,7 +1,5 @@
 """Creating and removing networks, and what `apply` may do to them."""
 
-from __future__ import annotations
-
 import tomllib
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Networks are made, used and removed while hosts are silent (safety.md S49, S50)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A network starts on three hosts and leaves no trace in the ring. It can have both families."""
 
-from __future__ import annotations
-
 import pytest
 from network_worlds import RANGE, create, owners, plan, ring
 from support.holders import leased

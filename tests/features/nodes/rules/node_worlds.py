@@ -1,7 +1,5 @@
 """Simulated hosts that are Nodes of Kubernetes. The tests take the steps of features/nodes/host.py one by one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from support.holders import leased

@@ -1,7 +1,5 @@
 """Which peers are removed when their Nodes are deleted, and by which host (docs/kubernetes-nodes.md)."""
 
-from __future__ import annotations
-
 import pytest
 from node_worlds import (
     LONG_ENOUGH_MS,

@@ -1,7 +1,5 @@
 """Hosts find their ring among the Nodes, and form no second one (docs/kubernetes-nodes.md)."""
 
-from __future__ import annotations
-
 from node_worlds import configure, dial
 from support.holders import leased
 from support.verbs import answer, restart, submit, warnings

@@ -1,7 +1,5 @@
 """Every host logs the changes of members, ranges, the plan and groups, and only the changes."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The page shows the leases of all hosts, also of one that is down, and who hears whom."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from support.holders import leased

@@ -1,7 +1,5 @@
 """Simulated clusters whose pods ask as CNI and features/pods/host.py do."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from support.verbs import answer, answer_or_refusal

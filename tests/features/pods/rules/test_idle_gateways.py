@@ -1,7 +1,5 @@
 """When a host gives back its gateway in the pool of a namespace, on simulated hosts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

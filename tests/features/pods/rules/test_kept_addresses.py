@@ -1,7 +1,5 @@
 """Which address a pod gets, and for how long that is kept, on simulated hosts (docs/kept-addresses.md)."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

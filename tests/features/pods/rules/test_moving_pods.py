@@ -1,7 +1,5 @@
 """Pods move while the faults of the strict profile strike. `python -m sim pods` runs 200 such seeds."""
 
-from __future__ import annotations
-
 import pytest
 
 from ringipam.core.plan.current import CurrentPlan

@@ -1,7 +1,5 @@
 """The tables `keep` and `namespaces`: what `apply` accepts, and which entry counts for a name."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

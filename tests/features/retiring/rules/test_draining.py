@@ -1,7 +1,5 @@
 """What hosts issue while a range is draining or retired, and when `retire` says that its addresses are free."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Spare addresses: their states, and the policy that takes and gives them up (docs/spares.md)."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A service keeps its spare address when its host loses its data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

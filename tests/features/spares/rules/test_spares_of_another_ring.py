@@ -1,7 +1,5 @@
 """Spare addresses when the hosts of one ring come into another one (docs/operations/two-rings.md)."""
 
-from __future__ import annotations
-
 from support.holders import in_doubt, leased
 from support.two_rings import EXTRA, give_up, two_rings
 from support.verbs import answer, refusal

@@ -1,7 +1,5 @@
 """Which of its pools serves a tenant's request that names no pool and no subnet."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from support.verbs import answer, answer_or_refusal

@@ -1,7 +1,5 @@
 """A token works on all hosts until it is revoked or expires, and a host that may have missed that accepts none."""
 
-from __future__ import annotations
-
 import pytest
 from support.verbs import answer, refusal, submit, until
 from support.worlds import world_of

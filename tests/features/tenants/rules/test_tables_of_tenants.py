@@ -1,7 +1,5 @@
 """No pool serves two tenants, or a tenant and everybody else."""
 
-from __future__ import annotations
-
 import pytest
 from support.verbs import answer, refusal, warnings
 from support.worlds import world_of

@@ -1,7 +1,5 @@
 """Deleting a tenant ends its tokens for good, also for a later tenant of that name."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from support.verbs import answer, cut_off, restart, until

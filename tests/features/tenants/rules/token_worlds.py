@@ -1,7 +1,5 @@
 """Simulated clusters with tenants, whose hosts check tokens as features/tenants/host.py does."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any
 

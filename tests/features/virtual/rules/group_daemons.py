@@ -1,7 +1,5 @@
 """Gives simulated hosts the daemon's part in virtual addresses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from support.verbs import submit

@@ -1,7 +1,5 @@
 """Parts the hosts of a group."""
 
-from __future__ import annotations
-
 from sim.assembly import World
 
 

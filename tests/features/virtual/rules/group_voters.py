@@ -1,7 +1,5 @@
 """A single voter with hand-made messages."""
 
-from __future__ import annotations
-
 from msgspec import json
 from support.peers import B, C
 from support.solo import ME, Solo

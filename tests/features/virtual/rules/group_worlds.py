@@ -1,7 +1,5 @@
 """Simulated clusters with groups and their daemons."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from group_daemons import Daemons

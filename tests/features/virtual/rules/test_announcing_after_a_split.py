@@ -1,7 +1,5 @@
 """When two sides of a partition meet, the host that keeps a group announces it after the other has taken it down."""
 
-from __future__ import annotations
-
 import pytest
 from group_daemons import Daemons
 from support.holders import apply

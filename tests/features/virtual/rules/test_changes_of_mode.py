@@ -1,7 +1,5 @@
 """A change of mode takes no group down, also if a member is leaving or off."""
 
-from __future__ import annotations
-
 import pytest
 from group_daemons import Daemons
 from group_worlds import WEB, ring_with_daemons

@@ -1,7 +1,5 @@
 """A plan that arrives late brings no group up over a container outside the ranges (S37)."""
 
-from __future__ import annotations
-
 import pytest
 from group_daemons import Daemons
 from support.holders import apply, leased

@@ -1,7 +1,5 @@
 """Each rule by which a virtual address is up on one host at most (docs/safety.md, V1 to V5)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A group keeps its address where a change of the plan or a restart meets a host that is away."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 

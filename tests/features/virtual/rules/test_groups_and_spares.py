@@ -1,7 +1,5 @@
 """A conflict between a spare address and a group ends if an operator does what the commands say."""
 
-from __future__ import annotations
-
 import pytest
 from group_daemons import Daemons
 from support.holders import apply, in_doubt

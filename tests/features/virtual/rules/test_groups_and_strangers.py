@@ -1,7 +1,5 @@
 """A group does not come up with an address that something else on the network uses (S37)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

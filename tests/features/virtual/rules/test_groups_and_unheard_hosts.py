@@ -1,7 +1,5 @@
 """A group is up once, and keeps its address, where some host cannot know what the others have decided."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

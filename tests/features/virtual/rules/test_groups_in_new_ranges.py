@@ -1,7 +1,5 @@
 """A virtual address that is up when its range is added gets no other holder, although it has no lease yet (V6)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from group_daemons import Daemons

@@ -1,7 +1,5 @@
 """A group takes no address of a user when two rings become one."""
 
-from __future__ import annotations
-
 import pytest
 from group_daemons import Daemons
 from support.two_rings import give_up, two_rings, user_outside

@@ -1,7 +1,5 @@
 """An address of a group is used by nobody else, whatever happens to the plan, the ranges or the network."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, Literal
 

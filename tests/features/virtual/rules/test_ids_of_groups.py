@@ -1,7 +1,5 @@
 """The id under which a group has its addresses cannot be used, or given up, by anybody else."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

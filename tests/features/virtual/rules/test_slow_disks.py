@@ -1,7 +1,5 @@
 """A slow disk takes no virtual address down, and nothing passes a commit that it depends on (docs/safety.md, S43)."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from typing import Literal
 
