@@ -4,6 +4,7 @@ import os
 import time
 from abc import ABC, abstractmethod
 from pathlib import Path
+from typing import override
 
 from benchmarks.figures import Turn, timed
 from benchmarks.worker import Worker
@@ -33,6 +34,7 @@ class WorkerContender(Contender):
         self._server = server
         """The process whose CPU time is measured; None means the worker itself."""
 
+    @override
     def turn(self, seconds: float) -> Turn:
         return {verb: self._phase(verb, seconds) for verb in self._verbs}
 

@@ -3,6 +3,7 @@
 import statistics
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from typing import override
 
 Figures = dict[str, float]
 """Values by name. The name includes the unit: `p50_ms`, `per_second`, `cpu_us`, …"""
@@ -46,6 +47,7 @@ class Spread:
         low, middle, high = statistics.quantiles(ordered, n=4, method="inclusive")
         return cls(middle, low, high)
 
+    @override
     def __str__(self) -> str:
         return f"{shown(self.median)} ({shown(self.low)}–{shown(self.high)})"
 

@@ -4,6 +4,7 @@ import os
 import socket
 from pathlib import Path
 from time import perf_counter
+from typing import override
 
 from benchmarks.contender import Contender
 from benchmarks.figures import Turn, timed
@@ -20,6 +21,7 @@ class BareSync(Contender):
     def __init__(self, directory: Path) -> None:
         self._file = os.open(directory / "appended", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
+    @override
     def turn(self, seconds: float) -> Turn:
         begin = perf_counter()
         times: list[float] = []
@@ -30,6 +32,7 @@ class BareSync(Contender):
             times.append((perf_counter() - start) * 1e3)
         return {"sync": timed(times, perf_counter() - begin)}
 
+    @override
     def close(self) -> None:
         os.close(self._file)
 
@@ -47,6 +50,7 @@ class BareExchange(Contender):
             _echo(there)
         there.close()
 
+    @override
     def turn(self, seconds: float) -> Turn:
         begin = perf_counter()
         times: list[float] = []
@@ -57,6 +61,7 @@ class BareExchange(Contender):
             times.append((perf_counter() - start) * 1e3)
         return {"exchange": timed(times, perf_counter() - begin)}
 
+    @override
     def close(self) -> None:
         self._here.close()
         os.waitpid(self._echo, 0)

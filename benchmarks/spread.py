@@ -21,6 +21,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from statistics import median
+from typing import override
 
 from ringipam.api.leases import ClaimAddress, Leased
 from ringipam.core.durable import Change, PutTokens
@@ -101,6 +102,7 @@ class Arrivals(Checker):
         self._address = address
         self.at_ms = {}
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         for change in changes:
             if isinstance(change, PutTokens) and any(start == self._address for start, _ in change.put):

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import starmap
 from pathlib import Path
+from typing import override
 
 import trio
 
@@ -42,6 +43,7 @@ class HostStore(Store):
     """The store of a host that runs for a long time."""
 
     @classmethod
+    @override
     def open(cls, directory: Path) -> Store:
         store = super().open(directory)
         store.reserve_log()

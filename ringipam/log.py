@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Callable, MutableMapping
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, override
 
 Recorder = Callable[[logging.LogRecord], object]
 
@@ -12,9 +12,11 @@ recorder: ContextVar[Recorder | None] = ContextVar("recorder", default=None)
 
 
 class Logger(logging.LoggerAdapter[logging.Logger]):
+    @override
     def process(self, msg: Any, kwargs: MutableMapping[str, Any]) -> tuple[Any, MutableMapping[str, Any]]:
         return msg, kwargs
 
+    @override
     def log(self, level: int, msg: object, *args: object, **kwargs: Any) -> None:
         record = recorder.get()
         if record is not None and level >= logging.INFO:

@@ -1,7 +1,7 @@
 """A host of a simulated cluster, as the two clients that users' code takes."""
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, override
 
 from anyio.lowlevel import checkpoint
 
@@ -37,9 +37,11 @@ class Host(Client):
         self.async_client: AsyncClient = _AsyncHost(site, name, guests, turns)
         """The same host for asyncio and trio. Concurrent calls wait side by side in simulated time."""
 
+    @override
     def __repr__(self) -> str:
         return f"<Host {self.name}>"
 
+    @override
     def events(
         self, after: int | None = 0, *, follow: bool = True, interval: float = 1.0, timeout: float = USUAL_TIMEOUT
     ) -> Iterator[results.EventDict]:
@@ -49,6 +51,7 @@ class Host(Client):
         """
         return each_event(SimulatedEvents(self._daemon, after, follow, interval, timeout))
 
+    @override
     def metrics(self) -> NoReturn:
         """Raise RequestError, as only the HTTP server of a daemon has metrics."""
         raise needs_real_host("metrics")
@@ -71,26 +74,33 @@ class _AsyncHost(SimulatedDaemon, AsyncClient):
         super().__init__(site, name, guests)
         self._turns = turns
 
+    @override
     def __repr__(self) -> str:
         return f"<AsyncClient of {self._name}>"
 
+    @override
     async def _ask_core(self, verb: Verb) -> Any:
         return answer_of(await self._turns.ask(self._name, verb))
 
+    @override
     async def _sleep(self, ms: int) -> None:
         await self._turns.sleep(ms)
 
+    @override
     def _slept_ms(self) -> int:
         return 0  # its sleeps let no time pass
 
+    @override
     async def _blocking[T](self, function: Callable[[], T]) -> T:
         await checkpoint()
         return function()
 
+    @override
     def events(
         self, after: int | None = 0, *, follow: bool = True, interval: float = 1.0, timeout: float = USUAL_TIMEOUT
     ) -> AsyncIterator[results.EventDict]:
         return SimulatedEvents(self, after, follow, interval, timeout)
 
+    @override
     async def metrics(self) -> NoReturn:
         raise needs_real_host("metrics")

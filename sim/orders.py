@@ -4,6 +4,7 @@ They repeat each order until it is carried out.
 """
 
 from types import UnionType
+from typing import override
 
 from ringipam.api.cluster import AddRange, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Release
@@ -99,6 +100,7 @@ class Orders(NoOrders):
             self.world.crash("foreign")
         self._ask(host.name, Rejoin(drop_leases=drop_leases))
 
+    @override
     def renewed(self, host: Host, former: str) -> None:
         """A host has a new identity. The former one is to be removed."""
         self.dead[former] = None
@@ -112,6 +114,7 @@ class Orders(NoOrders):
 
     # ── after healing ────────────────────────────────────────────────────────────────────────────
 
+    @override
     def begin(self) -> None:
         """Faults have ended. From now on repeat all orders until they are carried out."""
         self._rng = self.world.stream("orders")
@@ -131,6 +134,7 @@ class Orders(NoOrders):
         self.world.loop.after(LOOK_MS, self._look)
 
     @property
+    @override
     def content(self) -> bool:
         """Whether all orders are carried out, as every member sees it."""
         world = self.world
@@ -275,6 +279,7 @@ class Orders(NoOrders):
     def _asked(self, name: str, verb: type | UnionType) -> bool:
         return any(request.host == name and isinstance(request.verb, verb) for request in self._open.values())
 
+    @override
     def missing(self) -> str:
         """The orders that are not carried out, with the hosts' last answers, in words."""
         world = self.world

@@ -10,6 +10,7 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 from time import perf_counter
+from typing import override
 
 import msgpack
 
@@ -48,6 +49,7 @@ class WeaveStandIn(Contender):
         self._file, self._load = File(directory / "data"), Load("weave")
         self._next = leases
 
+    @override
     def turn(self, seconds: float) -> Turn:
         begin = perf_counter()
         allocated = self._until("allocate", lambda: perf_counter() - begin < seconds)
@@ -57,6 +59,7 @@ class WeaveStandIn(Contender):
         assert held > len(self._table)
         return {"allocate": timed(allocated, took)}
 
+    @override
     def close(self) -> None:
         self._file.close()
 

@@ -1,6 +1,7 @@
 """CNI plugins, called as a container runtime does: executed anew for each request."""
 
 import time
+from typing import override
 
 from benchmarks.cni import SUBNET, Plugin, host_local, launch, ringipam
 from benchmarks.contender import Contender
@@ -40,6 +41,7 @@ class Plugged(Contender):
         self._pair_s = 0.2
         """The duration of an ADD and a DEL in the previous turn."""
 
+    @override
     def turn(self, seconds: float) -> Turn:
         samples = max(2, round(seconds / self._pair_s))
         task = {"do": "in_turns", "plugins": {"it": self._plugin}, "samples": samples}

@@ -3,6 +3,7 @@
 import time
 from contextlib import ExitStack
 from pathlib import Path
+from typing import override
 
 import trio
 
@@ -36,6 +37,7 @@ class DaemonStart(Contender):
         self._directory = directory
         self._filled = filled
 
+    @override
     def turn(self, seconds: float) -> Turn:
         begin = time.perf_counter()
         with process(self._directory, iprange=self._filled.iprange, name=NAME):
@@ -63,6 +65,7 @@ class NodeStart(Contender):
         self._directory = directory
         self._filled = filled
 
+    @override
     def turn(self, seconds: float) -> Turn:
         worker = python("inprocess", self._directory / "data", self._filled.iprange, self._filled.leases)
         worker.close()
@@ -88,6 +91,7 @@ class Resident(Contender):
         self._iprange = filled.iprange
         self._empty, self._full = setting.data(fresh(0)), setting.data(filled)
 
+    @override
     def turn(self, seconds: float) -> Turn:
         base, full = self._resident(self._empty), self._resident(self._full)
         bytes_each = (full - base) / self._things
@@ -116,6 +120,7 @@ class Steady(Contender):
         self._directory = directory
         self._runs = 0
 
+    @override
     def turn(self, seconds: float) -> Turn:
         self._runs += 1
         here = self._directory / str(self._runs)

@@ -7,6 +7,7 @@ other hosts own. Now and then a host is killed and restarted. The tokens of the 
 from dataclasses import dataclass, field, replace
 from statistics import mean
 from time import process_time
+from typing import override
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.settings import Settings
@@ -149,6 +150,7 @@ class Containers(Checker):
             self._running.pop()
             self.world.ask(host, Release(holder))
 
+    @override
     def answered(self, request: Request) -> None:
         if not isinstance(request.verb, Allocate | ClaimAddress):
             return
@@ -159,6 +161,7 @@ class Containers(Checker):
         else:
             self.world.ask(request.host, Release(request.verb.id))
 
+    @override
     def restarted(self, host: Host) -> None:
         self.world.loop.after(1, self._clear, host)
 

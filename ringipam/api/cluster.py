@@ -1,6 +1,6 @@
 """The requests about the members, ranges and address plan of the cluster, and their reports."""
 
-from typing import Annotated, Self
+from typing import Annotated, Self, override
 
 from msgspec import UNSET, UnsetType, field
 
@@ -155,6 +155,7 @@ class AddRange(Request[AddedReport], frozen=True):
     range: Annotated[Cidr, Outer("As a CIDR.", parse_range, str, parameter="new", also=Network)]
     timeout_ms: Timeout
 
+    @override
     async def send(self, ask: Ask) -> Answer:
         return await with_a_ring(ask, self, self.timeout_ms)
 
@@ -228,5 +229,6 @@ class Apply(Request[ChangesReport], frozen=True):
     routed: frozenset[int] = frozenset()
     """The virtual addresses of the plan that are taken according to the routing table. The daemon adds them."""
 
+    @override
     async def send(self, ask: Ask) -> Answer:
         return await with_a_ring(ask, self)

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from heapq import nsmallest
-from typing import Annotated, Literal, NamedTuple, Self
+from typing import Annotated, Literal, NamedTuple, Self, override
 
 from msgspec import UNSET, DecodeError, Meta, Struct, UnsetType, convert, field, json
 from msgspec.structs import replace
@@ -327,6 +327,7 @@ class AllocateEachFamily(Request[AllLeased], frozen=True):
 
     request: Allocate
 
+    @override
     async def send(self, ask: Ask) -> Answer:
         found = await ask(FindFamilies(self.request.pool))
         assert isinstance(found, Families)
@@ -357,6 +358,7 @@ class Release(Request[LeaseList], frozen=True):
 
     is_routine = True
 
+    @override
     def ends_a_use(self) -> bool:
         return True
 
@@ -459,6 +461,7 @@ class ShowOverview(Request[OverviewReport], frozen=True):
     name: Annotated[str, Outer("Only the row of this user, machine, class or host, with its leases.")] = ""
     skip: Annotated[int, Outer("With `name`: leave out so many of the oldest leases.", _check_skip, Skipped)] = 0
 
+    @override
     async def send(self, ask: Callable[[Verb], Awaitable[Answer]]) -> OverviewReport:
         where = check_filter(candidates(self.by, self.name))
         found = await ask(Leases(cluster=True, where=where, older_than_ms=round(self.older_than_s * 1000)))

@@ -2,6 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Callable
+from typing import override
 
 from ringipam.api.interface import Interface
 from ringipam.api.request import Answer, Verb
@@ -42,6 +43,7 @@ class Node(Interface):
     async def ask(self, verb: Verb) -> Answer:
         """Return the answer to a request of the core. The other methods use it; programs need not."""
 
+    @override
     def __dir__(self) -> list[str]:
         """Leave out what only a daemon uses."""
         return sorted({*dir(Node), "config", "warning_sources"} - {"ask", "perform"})

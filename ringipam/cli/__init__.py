@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from importlib import import_module
 from io import TextIOWrapper
-from typing import NoReturn
+from typing import NoReturn, override
 
 from ringipam.errors import DaemonUnreachableError, NotReadyError, RingIpamError, StoreError
 from ringipam.features import FEATURES
@@ -128,6 +128,7 @@ def _modules() -> Iterator[tuple[str, Groups]]:
 class _Root(Parser):
     """The parser of `ringipam` itself, whose help groups the commands by task."""
 
+    @override
     def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:
         # argparse can group arguments, but not commands. So a second parser shows each command as an argument.
         usage = "%(prog)s [--help] [--version] COMMAND ..."
@@ -144,6 +145,7 @@ class _Root(Parser):
 class _Version(argparse.Action):
     """Reads the version only when needed, as that takes longer than most commands."""
 
+    @override
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> NoReturn:
         from ringipam.version import release
 

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import wraps
 from inspect import iscoroutinefunction
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
@@ -154,16 +154,19 @@ class _Connection:
 class _Daemon(DaemonInterface):
     """A `DaemonInterface` whose coroutines block instead of waiting for an event loop."""
 
+    @override
     async def _result_of(self, function: Callable[[], object]) -> object:
         if iscoroutinefunction(function):
             raise ArgumentTypeError("a coroutine function needs `AsyncClient`: give `Client` a plain function")
         return function()
 
+    @override
     def _wiring(self) -> Wiring:
         from ringipam.client import wiring  # here, as no command needs it
 
         return wiring
 
+    @override
     async def _dial(self) -> _Connection:
         address = self._address
         if address.path is not None:

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 import anyio
 from anyio.abc import ByteStream, SocketAttribute
@@ -68,21 +68,25 @@ class AsyncClient(DaemonInterface):
         """Like `Client.events`, for `async for`. A wait that is cancelled loses no event."""
         return Events(self.perform, anyio.sleep, after, follow, interval, self._timeout_of(timeout))
 
+    @override
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         self._slots = self._slots or anyio.Semaphore(CONNECTIONS_MAX)
         async with self._slots:
             return await super().perform(kind, **arguments)
 
+    @override
     async def _blocking[T](self, function: Callable[[], T]) -> T:
         """A worker of the event loop only waits, as the program may have moved it into another namespace."""
         with Call(function) as call:
             return await anyio.to_thread.run_sync(call.result)
 
+    @override
     def _wiring(self) -> Wiring:
         from ringipam.client import wiring  # here, as few programs need it
 
         return wiring
 
+    @override
     async def _dial(self) -> _Connection:
         address = self._address
         if address.path is not None:

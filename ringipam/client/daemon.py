@@ -13,7 +13,7 @@ from http import HTTPStatus
 from inspect import iscoroutinefunction
 from itertools import accumulate
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, override
 from urllib.parse import quote, urlencode
 
 from msgspec.json import encode as encode_json
@@ -83,6 +83,7 @@ class DaemonInterface(GuestMethods):
         self._idle: list[tuple[Connection, AnswerParser, int]] = []
         """Each with the process that has opened it. After a fork, two processes would read each other's answers."""
 
+    @override
     def __getstate__(self) -> dict[str, Any]:
         """A copy for another process opens its own connections."""
         return {"_address": self._address, "_timeout_s": self._timeout_s, "_idle": []}
@@ -100,6 +101,7 @@ class DaemonInterface(GuestMethods):
         while self._idle:
             await self._idle.pop()[0].aclose()
 
+    @override
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         operation = kind.operation
         timeout_s = check_timeout(as_number("timeout", self._timeout_of(arguments.get("timeout"))))
@@ -169,6 +171,7 @@ class DaemonInterface(GuestMethods):
             await connection.aclose()
         return answers.take()
 
+    @override
     async def reconcile(
         self,
         live_ids: Iterable[str],

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from shlex import quote
+from typing import override
 
 from msgspec import UNSET
 
@@ -112,6 +113,7 @@ class Views(Part):
             ShowPlan: planner.show,
         }
 
+    @override
     def verbs(self) -> Verbs:
         return {ShowStatus: self._show_status, **dict.fromkeys(self._views, self._show)}
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from time import monotonic
-from typing import NamedTuple, TextIO
+from typing import NamedTuple, TextIO, override
 
 WINDOW_S = 10.0
 LINES_MAX = 20
@@ -55,6 +55,7 @@ class Limit(logging.Filter):
         self._now_s = now_s
         self._windows: dict[tuple[str, int, str], _Window] = {}
 
+    @override
     def filter(self, record: logging.LogRecord) -> bool:
         now = self._now_s()
         kind = (record.name, record.levelno, getattr(record, "kind", "") or record.msg)
@@ -92,6 +93,7 @@ class RecentLines(logging.Handler):
         self.limit = Limit()
         self.addFilter(self.limit)
 
+    @override
     def emit(self, record: logging.LogRecord) -> None:
         number = self.recent[-1].number + 1 if self.recent else 1
         text = _printable(record.getMessage()[:RECENT_LENGTH_MAX])
@@ -114,6 +116,7 @@ class Journal(RecentLines):
         self.for_machines = prefixed or self._is_json
         """Whether the reader is a program that expects only log lines."""
 
+    @override
     def emit(self, record: logging.LogRecord) -> None:
         super().emit(record)
         with suppress(OSError, ValueError):  # nobody reads the log any more, and the daemon must continue

@@ -5,7 +5,7 @@ import os
 import re
 import struct
 from collections.abc import Collection, Iterable, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.kernel.links import index_of, keep_secondary_addresses, links
 from ringipam.kernel.netlink import (
@@ -141,6 +141,7 @@ class WideAddressChanges(Changes):
     def __init__(self) -> None:
         super().__init__(ADDRESSES)
 
+    @override
     def any(self) -> bool:
         if (received := self._receive()) is None:
             return True

@@ -6,7 +6,7 @@ one, or leads to another host, or is a bridge with a card.
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.kernel import links, routes
 from ringipam.kernel.netlink import DUMP, INTERFACES, ROUTES, Changes, Netlink, attributes, messages, number_in
@@ -48,6 +48,7 @@ class InterfaceChanges(Changes):
     def __init__(self) -> None:
         super().__init__(INTERFACES | ROUTES)
 
+    @override
     def any(self) -> bool:
         """Return whether the result of `read_interfaces` may have changed. A new container seldom changes it."""
         received = self._receive()

@@ -10,7 +10,7 @@ import socket
 import struct
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.kernel.netlink import (
     CREATE,
@@ -69,10 +69,12 @@ class SetTable(RuleChanges):
         # It stays open, as the kernel waits for all processors when a socket is closed after a transaction.
         self._writer = writer_of_elements()
 
+    @override
     def __exit__(self, *error: object) -> None:
         self._writer.close()
         super().__exit__(*error)
 
+    @override
     def any(self) -> bool:
         """Return whether another program may have changed the table since the last call, or since `write`."""
         writers = self._writers()

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.kernel import programs
 from ringipam.kernel.links import add_link, link_name, links, remove_link
@@ -85,6 +85,7 @@ class Endpoint(NamedTuple):
     device: int = 0
     """The interface of a link-local address."""
 
+    @override
     def __str__(self) -> str:
         return format_endpoint(address_text(self.address) + (f"%{self.device}" if self.device else ""), self.port)
 
@@ -187,6 +188,7 @@ def withdraw(netlink: Netlink) -> bool:
 class _InKernel(Device):
     backend = KERNEL
 
+    @override
     def read(self) -> State:
         key = b""
         port = 0
@@ -205,9 +207,11 @@ class _InKernel(Device):
                 peer.allowed.update(_read_prefix(prefix) for _, prefix in each_attribute(of_peer.get(ALLOWED, b"")))
         return State(key, port, peers)
 
+    @override
     def start(self, port: int) -> None:
         self._ask(SET_DEVICE, [attribute(PRIVATE_KEY, os.urandom(KEY_BYTES)) + attribute(PORT, SHORT.pack(port))])
 
+    @override
     def change(self, changes: Sequence[Change]) -> None:
         bodies = [b""]
         for peer in (peer for change in changes for peer in _packed(change)):
@@ -278,6 +282,7 @@ def _read_endpoint(packed: bytes) -> Endpoint:
 class _InProgram(Device):
     backend = PROGRAM
 
+    @override
     def read(self) -> State:
         key = b""
         port = 0
@@ -301,9 +306,11 @@ class _InProgram(Device):
                     pass
         return State(key, port, peers)
 
+    @override
     def start(self, port: int) -> None:
         self._ask("set=1", f"private_key={os.urandom(KEY_BYTES).hex()}", f"listen_port={port}")
 
+    @override
     def change(self, changes: Sequence[Change]) -> None:
         lines = []
         for key, added, endpoint, keepalive_s, is_removed in changes:

@@ -7,7 +7,7 @@ half-open, `[start, end)`.
 
 import ipaddress
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.errors import RequestError
 from ringipam.model.text import typed
@@ -41,6 +41,7 @@ class Range(NamedTuple):
     def size(self) -> int:
         return self.end - self.start
 
+    @override
     def __contains__(self, address: object) -> bool:
         return isinstance(address, int) and self.start <= address < self.end
 
@@ -90,6 +91,7 @@ class Cidr:
         """
         return Range(self.start + 1, self.start + self.size - (1 if self.family == 4 else 0))
 
+    @override
     def __str__(self) -> str:
         return f"{to_address(self.start)}/{self.prefix_len}"
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.model.address import parse_address
 from ringipam.model.public import Lease
@@ -36,6 +36,7 @@ class Port(NamedTuple):
     protocol: str
     number: int
 
+    @override
     def __str__(self) -> str:
         return f"{self.number}/{self.protocol}"
 

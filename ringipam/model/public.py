@@ -8,7 +8,7 @@ import ipaddress
 from collections.abc import Mapping
 from datetime import datetime
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, override
 
 from msgspec import Struct, field
 
@@ -111,6 +111,7 @@ class Lease(Struct, frozen=True, gc=False):
             serialization=core_schema.plain_serializer_function_ser_schema(Lease.as_json, return_schema=fields),
         )
 
+    @override
     def __dir__(self) -> list[str]:
         return [*dir(Lease), "user_labels"]
 

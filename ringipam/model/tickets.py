@@ -6,7 +6,7 @@ are equal. So each host sees all tickets, and all decide alike (core/holders/kin
 """
 
 from hashlib import blake2b
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.model.address import TICKETS, family_of
 
@@ -68,6 +68,7 @@ class Record(NamedTuple):
     settle_s: float
     """How long to wait for the routes of others."""
 
+    @override
     def __str__(self) -> str:
         return f"{self.ticket.number:x} {self.boot} {self.settle_s:g}"
 

@@ -12,6 +12,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, wait
 from contextlib import AbstractAsyncContextManager, suppress
+from typing import override
 
 import trio
 
@@ -77,6 +78,7 @@ class TrioThread[T](threading.Thread):
     def is_forked(self) -> bool:
         return os.getpid() != self._process
 
+    @override
     def run(self) -> None:
         recorder.set(self._record)
         atexit.register(self._stop_at_exit)

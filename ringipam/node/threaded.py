@@ -8,7 +8,7 @@ closed and its data directory is free. If the node fails, that is logged, and la
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from ringipam.api.request import Answer, Verb
 from ringipam.errors import NotReadyError
@@ -40,15 +40,19 @@ class _NodeInThread(Node):
         def __getattr__(self, name):
             return getattr(self._node, name)
 
+    @override
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         return await self._thread.call(partial(self._node.perform, kind, **arguments))
 
+    @override
     async def ask(self, verb: Verb) -> Answer:
         return await self._thread.call(partial(self._node.ask, verb))
 
+    @override
     async def reconfigure(self, config: Config) -> None:
         await self._thread.call(partial(self._node.reconfigure, config))
 
+    @override
     async def close(self) -> None:
         with suppress(NotReadyError):
             await self._thread.call(self._node.close)

@@ -10,6 +10,7 @@ As with `ptp`, the gateway goes again after a while. It answers no search.
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from typing import override
 
 from ringipam.api.cluster import Leave
 from ringipam.api.host import CHECKED_MS, CheckGateway, GatewayAllowed
@@ -129,6 +130,7 @@ class NamedGateways(Checker):
         else:
             self.world.ask(host, ClaimAddress(f"user:{holder}", address, length, TIMEOUT_MS))
 
+    @override
     def asked(self, request: Request) -> None:
         """Containers end before their host leaves."""
         if isinstance(request.verb, Leave):
@@ -144,9 +146,11 @@ class NamedGateways(Checker):
     def _abort(self, host: str) -> None:
         self._running = [(verb, add) for verb, add in self._running if add.host != host]
 
+    @override
     def crashed(self, host: Host) -> None:
         self._abort(host.name)
 
+    @override
     def rebooted(self, host: Host) -> None:
         self._up = [add for add in self._up if add.host != host.name]
 
@@ -156,6 +160,7 @@ class NamedGateways(Checker):
         add.heard_by = {_process(self.world.hosts[add.host])}
         self._ask(add, CheckGateway(add.address, has_ticket=any(map(_has_ticket, self._uses.users(add.use.span)))))
 
+    @override
     def answered(self, request: Request) -> None:
         add = next((running for verb, running in self._running if verb is request.verb), None)
         if add is None:
@@ -200,6 +205,7 @@ class NamedGateways(Checker):
 
     # ── tier B and known limits ──────────────────────────────────────────────────────────────────
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         message = event.message if isinstance(event, Received) else None
         if not (isinstance(message, Envelope) and isinstance(message.body, AddressQuery)):
@@ -209,6 +215,7 @@ class NamedGateways(Checker):
                 if add.address == message.body.address:
                     add.heard_by.add(_process(host))
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         """What a host could know counts when it makes a lease. The holder begins to use that later."""
         for lease in _made(host, changes):

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import override
 
 from ringipam.core.events import Event, LinkDown, LinkUp, Received
 from ringipam.core.members.hashes import ring_id_of
@@ -46,6 +47,7 @@ class Liar(Host):
         self._cluster = original.disk.durable.meta["cluster"]
         self._ring_id = ring_id_of(self._cluster)
 
+    @override
     def start(self) -> None:
         self.up = True
         self._life += 1
@@ -54,6 +56,7 @@ class Liar(Host):
                 self.world.network.dial(self.name, f"{name}:6783")
         self.world.loop.after(EVERY_MS, self._lie)
 
+    @override
     def deliver(self, event: Event) -> None:
         if isinstance(event, LinkUp):
             self._links[event.link] = ""
@@ -70,6 +73,7 @@ class Liar(Host):
             if self.up and name != self.name and name not in linked:
                 self.world.network.dial(self.name, f"{name}:6783")
 
+    @override
     def crash(self) -> None:
         """Switch the liar off."""
         self.up = False

@@ -7,7 +7,7 @@ and now and then begin on the wrong host.
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 from ringipam.api.cluster import AddRange, Connect, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import ClaimAddress, LeaseList, Leases, Release
@@ -103,6 +103,7 @@ class Operators(Orders):
 
     # ── one look after the other ─────────────────────────────────────────────────────────────────
 
+    @override
     def begin(self) -> None:
         """All hosts that are off are removed now, unless that is no part of this run."""
         super().begin()
@@ -110,6 +111,7 @@ class Operators(Orders):
 
     is_tidying = False
 
+    @override
     def _look(self) -> None:
         """Nobody looks into the hosts."""
 
@@ -256,6 +258,7 @@ class Operators(Orders):
         elif self.world.hosts[name].up:
             self._run(name, Leases(), partial(stop, self.world.ask(name, ShowStatus())))
 
+    @override
     def remove(self, coordinator: str, *peers: str) -> None:
         """As in `Orders`, but the containers of living hosts are compared first."""
         former = sorted({name_of(peer) for peer in peers if not self._is_off(name_of(peer))})
@@ -364,6 +367,7 @@ class Operators(Orders):
         self._run(name, ClaimAddress(f"{UNLUCKY}-in-haste", first, length, PARTED_MS, labels={VIA: "cni"}, is_new=True))
 
     @property
+    @override
     def content(self) -> bool:
         """Whether nothing is left to do. Only this looks into the hosts."""
         conflicts = any(host.disk.durable.conflicts for host in self.world.members())

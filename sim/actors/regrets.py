@@ -1,6 +1,7 @@
 """People who interrupt a command and then want the opposite, while its messages are late or its host has failed."""
 
 from collections.abc import Callable, Iterator
+from typing import override
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.core.durable import Change, PutRegistration, PutRound
@@ -133,6 +134,7 @@ class UnheardRemovalIsInDoubt(Checker):
             self.world.disturbed()
             crash_for(self.world, name, TURN_MS)
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         message = event.message if isinstance(event, Received) else None
         if not isinstance(message, Envelope) or not isinstance(query := message.body, QueryRound | Recall):
@@ -152,6 +154,7 @@ class UnheardRemovalIsInDoubt(Checker):
             length = self.world.range_of(address).prefix_len
             self.world.ask(host.name, ClaimAddress(CLAIMANT, address, length, LATE_MS, labels={VIA: "cni"}))
 
+    @override
     def answered(self, request: Request) -> None:
         if isinstance(request.answer, Leased) and (lease := request.answer.lease).id == CLAIMANT:
             self.fail(f"{request.host} has issued {lease.address}, although the removed owner has gone on as a member")
@@ -184,17 +187,20 @@ class UnheardTakeoverIsWithheld(Checker):
             if (claim.owner, claim.epoch) == (self._withholds, epoch):
                 self.world.ask(host.name, ClaimAddress(CLAIMANT, start, self.world.address_range.prefix_len, LATE_MS))
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         message = event.message if isinstance(event, Received) else None
         if host.settings.peer == self._withholds and isinstance(message, Envelope) and isinstance(message.body, Recall):
             self._withholds = ""
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if host.settings.peer == self._withholds and any(
             isinstance(change, PutRound) and change.round.done for change in changes
         ):
             self._withholds = ""
 
+    @override
     def answered(self, request: Request) -> None:
         if self._withholds and isinstance(request.answer, Leased) and (lease := request.answer.lease).id == CLAIMANT:
             self.fail(f"{request.host} has issued {lease.address}, although nobody has heard of its takeover")
@@ -253,6 +259,7 @@ class RemovedCoordinatorChangesNoLease(Checker):
         world.disturbed()
         world.restart(coordinator.name)
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if host.settings.peer in self._aware:
             registrations = (change.registration for change in changes if isinstance(change, PutRegistration))

@@ -4,7 +4,7 @@ Each host's daemon searches for them as the core asks, and hears when one takes 
 addresses on its own interfaces. Devices ask the network first, too, so they take none that is in use.
 """
 
-from typing import Any
+from typing import Any, override
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.api.leases import AllocateBlock, ClaimAddress
@@ -80,6 +80,7 @@ class NobodyGetsTheAddressOfADevice(Checker):
         if self.world.hosts[name].life == life:
             self._tell(name, {at: ANSWER if at in self._taken else "" for at in addresses})
 
+    @override
     def answered(self, request: Request) -> None:
         answer: Any = request.answer
         if isinstance(request.verb, LookAround):

@@ -1,7 +1,7 @@
 """Carries out the methods of a client on a simulated host."""
 
 from math import ceil
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, override
 
 from ringipam.api.admission import Admissions
 from ringipam.api.cluster import RemovePeers
@@ -57,12 +57,15 @@ class SimulatedDaemon(DaemonInterface):
 
     # ── requests ─────────────────────────────────────────────────────────────────────────────────
 
+    @override
     async def _dial(self) -> NoReturn:
         raise NotImplementedError
 
+    @override
     def _wiring(self) -> Links:
         return self._guests.on(self._name)
 
+    @override
     async def perform(self, kind: type[Verb], /, **arguments: Any) -> Any:
         needs_daemon = kind.operation.daemon and kind not in (ShowEvents, AdmitGuest)
         if needs_daemon or kind.operation.name in NOT_SIMULATED:
@@ -104,6 +107,7 @@ class SimulatedEvents(Events):
         self._daemon = daemon
         self._asked_ms = 0
 
+    @override
     async def __anext__(self) -> results.EventDict:
         self._asked_ms = self._daemon._slept_ms()
         return await super().__anext__()

@@ -1,6 +1,7 @@
 """Does for the links of all simulated hosts what a daemon does: it removes them, and tells other hosts about them."""
 
 from dataclasses import dataclass, field
+from typing import override
 
 from ringipam.api.moves import AnswerQuestion, Question, Questions, TakeQuestions
 from ringipam.core.durable import Change, DropLease
@@ -48,6 +49,7 @@ class Guests(Watcher):
             self._machines[host.name] = _Machine(host.settings.boot_id)
         return self._machines[host.name]
 
+    @override
     def restarted(self, host: Host) -> None:
         machine = self._machine_of(host)
         machine.asked = 0
@@ -56,11 +58,13 @@ class Guests(Watcher):
             machine.boot_id = host.settings.boot_id
             machine.links.reboot()
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if isinstance(change, DropLease):
                 self._machine_of(host).links.note_ended(change.lease)
 
+    @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         peer = host.peer
         assert isinstance(peer, Peer)
@@ -84,6 +88,7 @@ class Guests(Watcher):
                 if peer.moves.is_leaving or peer.moves.has_ended(lease):
                     links.disconnect([machine.lasting.pop(lease.number)])
 
+    @override
     def answered(self, request: Request) -> None:
         if isinstance(request.typed_answer, Questions):
             host = self.world.hosts[request.host]

@@ -17,6 +17,7 @@ which their tasks were started under trio. That order can differ from run to run
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import override
 
 import anyio
 from anyio.lowlevel import checkpoint
@@ -164,9 +165,11 @@ class Turns(Watcher):
         for request in list(filter(is_over, self._open)):
             self._over.append(self._open.pop(request))
 
+    @override
     def answered(self, request: Request) -> None:
         if request in self._open:
             self._over.append(self._open.pop(request))
 
+    @override
     def crashed(self, host: Host) -> None:
         self._end_where(lambda request: request.lost)

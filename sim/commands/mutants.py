@@ -9,6 +9,7 @@ from dataclasses import asdict, dataclass, replace
 from itertools import repeat
 from multiprocessing import get_context
 from pathlib import Path
+from typing import override
 
 from ringipam.core.events import Effect, Event
 from ringipam.errors import RequestError
@@ -59,6 +60,7 @@ class Found:
 class _Bounded(Checker):
     """Ends a run that takes too many events."""
 
+    @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         if self.world.loop.events > EVENTS_MAX * len(self.world.hosts):
             self.fail(f"{self.world.loop.events} events are not enough")

@@ -8,7 +8,7 @@ import pickle
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from types import FunctionType, MethodType
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Leased, Release
@@ -556,6 +556,7 @@ class _Pickler(pickle.Pickler):
         super().__init__(file, 5)
         self._number = number
 
+    @override
     def reducer_override(self, value: Any) -> Any:
         kind = type(value)
         if kind in _REDUCED:
@@ -572,6 +573,7 @@ class _Unpickler(pickle.Unpickler):
         super().__init__(file)
         self._values = values
 
+    @override
     def find_class(self, module: str, name: str) -> Any:
         return self._values.__getitem__ if name == _Shared.__name__ else super().find_class(module, name)
 

@@ -5,6 +5,7 @@ some start again. Blocks, and the addresses of devices and virtual machines, sta
 """
 
 from dataclasses import replace
+from typing import override
 
 from ringipam.api.leases import Allocate
 from ringipam.model.lease import BLOCK, STATIC, Lease
@@ -33,6 +34,7 @@ class _Reboots(Checker):
         self._stopped: dict[str, list[Lease]] = {}
         """Host that has rebooted → the leases of the containers that wait for its daemon."""
 
+    @override
     def crashed(self, host: Host) -> None:
         if host.name in self._stopped and not self._rng.chance(LATER):
             return
@@ -45,6 +47,7 @@ class _Reboots(Checker):
                     stopped.append(use.lease)
         self.world.rebooted(host)
 
+    @override
     def restarted(self, host: Host) -> None:
         while stopped := self._stopped.get(host.name):
             lease = stopped.pop()

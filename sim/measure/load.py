@@ -1,6 +1,7 @@
 """The load of an orchestrator that starts and stops containers at a steady rate."""
 
 from dataclasses import dataclass, field
+from typing import override
 
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.core.rng import Rng
@@ -135,6 +136,7 @@ class Load(Checker):
 
     # ── outcomes ─────────────────────────────────────────────────────────────────────────────────
 
+    @override
     def answered(self, request: Request) -> None:
         if not isinstance(request.verb, Allocate):
             return
@@ -152,11 +154,13 @@ class Load(Checker):
         else:
             self.tally.refused += 1
 
+    @override
     def crashed(self, host: Host) -> None:
         lost = self._starting.pop(host.name, {})
         self.tally.lost += len(lost)
         self._unclear.setdefault(host.name, []).extend(lost)
 
+    @override
     def restarted(self, host: Host) -> None:
         self.world.loop.after(1, self._clear, host)
 

@@ -3,7 +3,7 @@
 import re
 import tomllib
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from sim.mutants import MUTANTS, TESTED, Mutant
 
@@ -18,6 +18,7 @@ class Catcher(NamedTuple):
     exploration: str = ""
     test: str = ""
 
+    @override
     def __str__(self) -> str:
         if self.exploration:
             return f"exploration `{self.exploration}`"

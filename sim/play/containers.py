@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import heapify, heapreplace
 from operator import countOf
+from typing import override
 
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.core.rng import Rng
@@ -157,6 +158,7 @@ class Containers(Checker):
 
     # ── outcomes ─────────────────────────────────────────────────────────────────────────────────
 
+    @override
     def answered(self, request: Request) -> None:
         host, answer = request.host, request.answer
         match request.verb:
@@ -176,12 +178,14 @@ class Containers(Checker):
             case _:
                 pass
 
+    @override
     def crashed(self, host: Host) -> None:
         for holder, start in self._starting[host.name].items():
             self._refuse(host.name, start, _down())
             self._ended[host.name][holder] = None
         self._starting[host.name].clear()
 
+    @override
     def restarted(self, host: Host) -> None:
         for holder in self._ended[host.name]:
             self.world.loop.after(1, self._release, host.name, holder)

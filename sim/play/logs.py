@@ -2,7 +2,7 @@
 
 from collections import deque
 from datetime import UTC, datetime
-from typing import Literal
+from typing import Literal, override
 
 from ringipam.api.events import EventReport, EventsReport
 from ringipam.core.events import Effect, Event, Log
@@ -29,10 +29,12 @@ class Logs(Checker):
         self._lines: dict[str, deque[EventReport]] = {}
         self._started: dict[str, str] = {}
 
+    @override
     def restarted(self, host: Host) -> None:
         self._lines[host.name] = deque(maxlen=RECENT_MAX)
         self._started[host.name] = self._now()
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         lines = self._lines[host.name]
         for effect in effects:

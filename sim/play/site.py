@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import permutations, product
-from typing import Any
+from typing import Any, override
 
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.request import Verb
@@ -39,6 +39,7 @@ Sides = Sequence[Sequence[str]]
 class _NoTrace(Trace):
     """Saves the time for a digest, which only campaigns compare."""
 
+    @override
     def step(self, time: int, host: str, event: Event | None, effects: list[Effect]) -> None:
         pass
 

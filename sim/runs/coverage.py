@@ -5,7 +5,7 @@ place in the code. Each fault has the mark `fault NAME`.
 """
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, override
 
 from ringipam.api.cluster import AddRange
 from ringipam.api.leases import (
@@ -248,6 +248,7 @@ class Marks(Checker):
 
     # ── steps ────────────────────────────────────────────────────────────────────────────────────
 
+    @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         if host.stranger:
             return
@@ -372,6 +373,7 @@ class Marks(Checker):
 
     # ── changes ──────────────────────────────────────────────────────────────────────────────────
 
+    @override
     def changed(  # noqa: C901  # a line or two for each kind of change
         self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]
     ) -> None:
@@ -434,10 +436,12 @@ class Marks(Checker):
 
     # ── commits, crashes, restarts ───────────────────────────────────────────────────────────────
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if sum(1 for change in changes if type(change) in (PutLease, DropLease, PutMember, PutConflict)) > 2:
             self._mark("several records shared one commit")
 
+    @override
     def crashed(self, host: Host) -> None:
         outcome = host.disk.crash_outcome
         if outcome:
@@ -450,6 +454,7 @@ class Marks(Checker):
         if host.left_waiting:
             self._mark("a crash left a request without an answer")
 
+    @override
     def restarted(self, host: Host) -> None:
         if host.stranger:
             return
@@ -470,6 +475,7 @@ class Marks(Checker):
 
     # ── requests ─────────────────────────────────────────────────────────────────────────────────
 
+    @override
     def answered(self, request: Request) -> None:
         answer: Answer = request.answer
         if type(answer) in ANSWERED:
@@ -557,6 +563,7 @@ class Marks(Checker):
         if peer is not None and any(frees(verb, lease) for lease in peer.leases.values()):
             self._mark("reconciling spared a lease that was made after the list")
 
+    @override
     def healed(self) -> None:
         if self.world.diameter >= 3:
             self._mark("two hosts were three links apart")

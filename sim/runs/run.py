@@ -4,7 +4,7 @@ import traceback
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TextIO
+from typing import TextIO, override
 
 from ringipam.api.cluster import Prime
 from ringipam.core.peer import Peer
@@ -66,9 +66,11 @@ class _Recovering(Checker):
         super().__init__(world)
         self._users = users
 
+    @override
     def crashed(self, host: Host) -> None:
         self._users.crashed(host.name)
 
+    @override
     def restarted(self, host: Host) -> None:
         self.world.loop.after(1, self._recover, host)
 
@@ -80,6 +82,7 @@ class _Recovering(Checker):
 class _Wanting(Checker):
     """Checks nothing. After healing it asks for a ring, as hosts form none unasked. Drawn users always ask."""
 
+    @override
     def healed(self) -> None:
         self.world.ask(self.world.members()[0].name, Prime(WANTING_MS))
 

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from multiprocessing import get_context
+from typing import override
 
 from ringipam.core.events import Effect, Event
 from sim.actors.workload import Ask
@@ -51,6 +52,7 @@ class _Patience(Checker):
         self._until_ms = until_ms
         self._deadline = deadline
 
+    @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         if self.world.elapsed_ms > self._until_ms or time.monotonic() > self._deadline:
             self.fail("no violation in time")

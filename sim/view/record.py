@@ -6,7 +6,7 @@ Memory is bounded: only the latest records of each kind are kept.
 from collections import defaultdict, deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, override
 
 from ringipam.core.durable import Change, DropLease, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event, LinkUp, Received
@@ -131,6 +131,7 @@ class Recorder(Checker):
 
     # ── events ───────────────────────────────────────────────────────────────────────────────────
 
+    @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         now = self.world.elapsed_ms
         self.steps.append(Step(now, host.name, event, tuple(effects)))
@@ -147,10 +148,12 @@ class Recorder(Checker):
                 self._let_go(host.name, change.lease)
         self._look(host, anew=any(isinstance(change, PutConflict | PutMeta) for change in changes))
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if any(isinstance(change, PutTokens | PutConflict | PutMeta) for change in changes):
             self._look_at_disk(host)
 
+    @override
     def restarted(self, host: Host) -> None:
         self.lives[host.name].append(Life(Span(self.world.elapsed_ms)))
         self._disk[host.name] = durable_possession(host)
@@ -158,6 +161,7 @@ class Recorder(Checker):
         assert host.peer is not None
         self._hold_just(host.name, host.peer.leases)
 
+    @override
     def crashed(self, host: Host) -> None:
         now = self.world.elapsed_ms
         life = self.lives[host.name][-1]
@@ -174,6 +178,7 @@ class Recorder(Checker):
         self._hold_just(host.name, stored.leases)
         self._look_at_disk(host)
 
+    @override
     def asked(self, request: Request) -> None:
         self.requests.append(request)
 

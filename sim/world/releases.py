@@ -20,7 +20,7 @@ from importlib.machinery import ModuleSpec
 from importlib.util import spec_from_loader
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, override
 
 from ringipam.core.durable import Conflict, Stored
 from ringipam.core.events import Asked, Effect, Event, Received, Reply, Send
@@ -287,10 +287,12 @@ class _Archive(SourceLoader):
     def has(self, fullname: str) -> bool:
         return fullname.partition(".")[0] == self._package and self.get_filename(fullname) in self._sources
 
+    @override
     def get_filename(self, fullname: str) -> str:
         path = self._root + fullname.removeprefix(self._package).replace(".", "/")
         return f"{path}/__init__.py" if f"{path}/__init__.py" in self._sources else f"{path}.py"
 
+    @override
     def get_data(self, path: str | bytes) -> bytes:
         """The source, in which imports stay within the release."""
         assert isinstance(path, str)

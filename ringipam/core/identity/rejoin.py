@@ -13,7 +13,7 @@ A host that changes to another ring needs no witness, and takes the leases of us
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.api.cluster import Rejoin, RejoinReport
 from ringipam.api.leases import LeaseReport
@@ -86,9 +86,11 @@ class Rejoins(Part):
         """Grows whenever this host is the witness of a rejoin. Answers to its own earlier questions are then void."""
         self._timer = self.timers.new(self._introduce_successor)
 
+    @override
     def messages(self) -> Messages:
         return {Introduce: self.vouch, Introduced: self.introduced, DuplicateIdentity: self.duplicated}
 
+    @override
     def verbs(self) -> Verbs:
         return {Rejoin: self.rejoin}
 

@@ -16,7 +16,7 @@ Two hosts with a link for one address would both deliver its packets, to two cop
 """
 
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.api.moves import AnswerQuestion, Callers, ListCallers, PlaceGuest, Question, Questions, TakeQuestions
 from ringipam.core import keys
@@ -66,9 +66,11 @@ class Moves(Part):
         self.asked = 0
         """Rises with each question."""
 
+    @override
     def messages(self) -> Messages:
         return {GuestWanted: self._wanted, GuestAnswer: self._exchanges.answered}
 
+    @override
     def verbs(self) -> Verbs:
         return {
             ListCallers: self._list_callers,

@@ -6,6 +6,7 @@ name. So requests for that name are refused until an operator has seen the clash
 """
 
 import shlex
+from typing import override
 
 from ringipam.core.part import Part
 from ringipam.errors import InUseError
@@ -57,6 +58,7 @@ class MachineNameClashes(Part):
         if addresses := self.register.renamed.get(machine_of(holder)):
             raise InUseError(_two_meanings(self.register.changes[min(addresses)].lease))
 
+    @override
     def warnings(self) -> list[str]:
         found = sorted(address for addresses in self.register.renamed.values() for address in addresses)
         return [_two_meanings(self.register.changes[address].lease) for address in found[:WARNED_MAX]]

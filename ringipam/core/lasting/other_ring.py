@@ -15,7 +15,7 @@ lease, the conflict stays until an operator resolves it.
 from collections import deque
 from contextlib import suppress
 from itertools import chain
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from msgspec.structs import replace
 
@@ -70,10 +70,12 @@ class LeasesFromOtherRing(Part):
         """The leases that wait for their turn."""
         self._next = self.timers.new(self._ask_next)
 
+    @override
     def enter(self) -> None:
         if self._leases:
             self.timers.every(CHECK_MS, self._check, slows=True)
 
+    @override
     def is_busy(self) -> bool:
         return bool(self._leases)
 

@@ -15,6 +15,7 @@ lasting lease is not answered before other hosts have confirmed it (lasting/answ
 """
 
 from collections.abc import Sequence
+from typing import override
 
 from msgspec import Struct
 
@@ -79,6 +80,7 @@ class Allocator(Part):
         self.requests: Waiting[_Pending] = Waiting(state, self._timeout, self._stop_searches)
         self._retrying = self.timers.new(self._retry_searches)
 
+    @override
     def verbs(self) -> Verbs:
         return {
             Allocate: self.ask,
@@ -107,6 +109,7 @@ class Allocator(Part):
         if not self.possession.cluster:
             self._election.need()
 
+    @override
     def is_busy(self) -> bool:
         return bool(self.requests.open)
 

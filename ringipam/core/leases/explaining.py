@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain
 from math import ceil
+from typing import override
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -53,9 +54,11 @@ class Explaining(Part):
         """Questions that wait for the disk, with the peer that asked."""
         self._counter = 0
 
+    @override
     def messages(self) -> Messages:
         return {AddressQuery: self.asked, AddressFound: self._inquiries.answered}
 
+    @override
     def verbs(self) -> Verbs:
         return {Why: self.ask, CheckGateway: self._check_gateway}
 

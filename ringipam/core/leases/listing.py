@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import override
 
 from msgspec.structs import replace
 from sortedcontainers import SortedDict
@@ -109,6 +110,7 @@ class Listings(Part):
         self._early: Waiting[Leases] = Waiting(state)
         self._again = self.timers.new(self._ask_again)
 
+    @override
     def messages(self) -> Messages:
         return {
             LeaseQuery: self.asked,
@@ -117,6 +119,7 @@ class Listings(Part):
             ReplicasFound: self._searches.answered,
         }
 
+    @override
     def verbs(self) -> Verbs:
         return {Leases: self.ask}
 

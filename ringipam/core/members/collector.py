@@ -7,6 +7,7 @@ what it has collected to its neighbours. A host without a link to the collector 
 """
 
 from collections.abc import Iterable
+from typing import override
 
 from ringipam.core.members.beats import Beats
 from ringipam.core.members.links import Links
@@ -32,6 +33,7 @@ class Collector(Part):
         self._next_ms = 0
         """When the next batch may be sent."""
 
+    @override
     def messages(self) -> Messages:
         return {NewFigures: self._received}
 

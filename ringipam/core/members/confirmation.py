@@ -8,6 +8,7 @@ verify`, the wait for known members after a start has no time limit.
 """
 
 from itertools import filterfalse, islice
+from typing import override
 
 from msgspec.structs import replace
 
@@ -45,14 +46,17 @@ class Confirmation(Part):
         self._last: dict[str, Position] = {}
         """The latest position that each peer reported of its own history."""
 
+    @override
     def messages(self) -> Messages:
         return {RecallQuery: self.asked_to_recall, Recall: self.recalled}
 
+    @override
     def start(self) -> None:
         self._doubt(verify=self.settings.verify)
         self.history.note_machine(self.settings.boot_id, self.settings.hardware)
         self.history.note_known()
 
+    @override
     def enter(self) -> None:
         if self.history.in_first_wait:
             self.history.doubt(verify=False)

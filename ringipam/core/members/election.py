@@ -12,6 +12,7 @@ that is an observer has no vote. Its greeting says whether it may still get a ri
 """
 
 from dataclasses import dataclass, field
+from typing import override
 
 from ringipam.core.durable import PutAcceptor, Stored
 from ringipam.core.members.links import Links
@@ -90,6 +91,7 @@ class Election(Part):
         """Whether this host forms a ring without asking others."""
         return self._init.mode is Mode.ALONE and not self.possession.cluster and not self.former.rejoining
 
+    @override
     def messages(self) -> Messages:
         return {
             Prepare: self.received,
@@ -100,6 +102,7 @@ class Election(Part):
             Rejected: self.rejected,
         }
 
+    @override
     def start(self) -> None:
         self._wake()
 

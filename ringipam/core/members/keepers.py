@@ -13,7 +13,7 @@ So each side of a split has its own keepers. Without volunteers, all hosts dial 
 
 from collections.abc import Callable, Collection, Mapping
 from enum import IntEnum
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.core.gossip.roster import POSITIONS
 from ringipam.core.part import Messages, Part
@@ -84,6 +84,7 @@ class Keepers(Part):
         self._kept_links: list[LastLink] = []
         """This host's last links with the members that it keeps."""
 
+    @override
     def messages(self) -> Messages:
         return {Volunteer: self._volunteered}
 

@@ -9,7 +9,7 @@ A host that does not know a kind of document stores it, but does not act on it. 
 
 from collections.abc import Callable, Container, Iterable
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.part import Messages, Part
@@ -59,6 +59,7 @@ class Receipts(Part):
         self.doubted: set[str] = set()
         """The kinds whose documents may be outdated since the start. Each feature adds and removes its own."""
 
+    @override
     def messages(self) -> Messages:
         return {StoreDocuments: self._store, DocumentReceipt: self._questions.answered}
 

@@ -13,6 +13,7 @@ members can strike themselves off at the same time. So the versions of a note ar
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from itertools import islice
+from typing import override
 
 from msgspec import DecodeError, Struct, json
 from msgspec.structs import replace
@@ -105,6 +106,7 @@ class Unaware(Part):
                 self._names.setdefault(peer, set()).add(name)
             self.enter()
 
+    @override
     def enter(self) -> None:
         if self.me in self._names:
             self._looking.within()

@@ -11,7 +11,7 @@ request came, and has gained no part of the range since (safety.md S17).
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from msgspec.structs import replace
 
@@ -113,6 +113,7 @@ class Searches(Part):
         self._owners_at = -1
         """`ring_changes` when `_owners` was computed."""
 
+    @override
     def messages(self) -> Messages:
         return {Grant: self.granted, Denied: self.denied}
 

@@ -6,6 +6,7 @@ when it first passes over a range. It warns until the containers up to that leas
 """
 
 from collections.abc import Iterator
+from typing import override
 
 from ringipam.api.defaults import Preferred, ShowPreferred
 from ringipam.core import keys
@@ -29,9 +30,11 @@ class Defaults(Part):
         """Range → the numbers of the containers' leases from before it was passed over. Some may have ended."""
         self._settled_ms = NEVER
 
+    @override
     def verbs(self) -> Verbs:
         return {ShowPreferred: self._show}
 
+    @override
     def enter(self) -> None:
         self._settled_ms = self.effects.now + PLAN_MS
         self.note_changes()
@@ -63,6 +66,7 @@ class Defaults(Part):
                 self._passed[key] = self.leases.last
                 self.effects.put(keys.PASSED_OVER.of(key), self.leases.last)
 
+    @override
     def warnings(self) -> Iterator[str]:
         subnets = self.subnets()
         if (former := passed_over(subnets)) is not None and self._has_earlier_containers(former):

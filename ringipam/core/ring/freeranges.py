@@ -1,6 +1,7 @@
 """A set of free addresses that finds whole aligned blocks quickly."""
 
 from collections.abc import Iterator
+from typing import override
 
 from sortedcontainers import SortedList
 
@@ -20,6 +21,7 @@ class FreeRanges(Intervals):
 
     __slots__ = ("_listed",)
 
+    @override
     def _fill(self, starts: dict[int, int]) -> None:
         super()._fill(starts)
         by_order: dict[int, list[int]] = {}
@@ -58,6 +60,7 @@ class FreeRanges(Intervals):
         highest = next(self.within_reversed(lo, hi), None)
         return None if highest is None else Range(highest.end - 1, highest.end)
 
+    @override
     def check(self) -> None:
         super().check()
         listed = {(order, end) for order, ends in self._listed.items() for end in ends}
@@ -75,6 +78,7 @@ class FreeRanges(Intervals):
     def _at_least(self, size: int) -> Iterator[SortedList]:
         return (ends for order, ends in self._listed.items() if ends and 1 << order >= size)
 
+    @override
     def _cut(self, lower: int, upper: int, start: int, end: int) -> None:
         super()._cut(lower, upper, start, end)
         order = _order(lower, upper)
@@ -84,10 +88,12 @@ class FreeRanges(Intervals):
         self._list(lower, start)
         self._list(end, upper)
 
+    @override
     def _drop(self, found: Range) -> None:
         super()._drop(found)
         self._unlist(_order(found.start, found.end), found.end)
 
+    @override
     def _put(self, start: int, end: int) -> None:
         super()._put(start, end)
         self._list(start, end)

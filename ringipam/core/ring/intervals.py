@@ -2,6 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
+from typing import override
 
 from sortedcontainers import SortedDict
 
@@ -49,6 +50,7 @@ class Intervals:
     def __contains__(self, address: object) -> bool:
         return isinstance(address, int) and self.first(address, address + 1) is not None
 
+    @override
     def __repr__(self) -> str:
         return f"<Intervals {list(self)}>"
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby, pairwise
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.core.ring.intervals import Intervals
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
@@ -132,6 +132,7 @@ class Ring:
         """Return the number of tokens."""
         return len(self._claims)
 
+    @override
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Ring):
             return NotImplemented
@@ -139,6 +140,7 @@ class Ring:
 
     __hash__ = None  # type: ignore[assignment]  # a ring changes
 
+    @override
     def __repr__(self) -> str:
         return f"Ring.from_tokens({self.address_range}, {self.tokens()})"
 

@@ -12,6 +12,7 @@ Both sides of the protocol are here (docs/design/rounds.md, "Leaving and removal
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, islice
+from typing import override
 
 from ringipam.api.cluster import HeirsReport, Leave
 from ringipam.core.exchange import REPEAT_MS
@@ -114,12 +115,15 @@ class Leaving(Part):
         self._requests: Waiting[Leave] = Waiting(state, self._too_late)
         self._asking = self.timers.new(self._ask_again)
 
+    @override
     def messages(self) -> Messages:
         return {LeaveNotice: self.departed, LeaveConfirmed: self.said}
 
+    @override
     def verbs(self) -> Verbs:
         return {Leave: self.ask}
 
+    @override
     def start(self) -> None:
         """Continue after a restart."""
         if self.members.me.standing is Standing.LEAVING:

@@ -8,6 +8,7 @@ After a round that adds a range, the coordinator withholds its part until anothe
 """
 
 from collections.abc import Sequence
+from typing import override
 
 from ringipam.core.durable import DropRound, PutRound, Round, Stored
 from ringipam.core.exchange import REPEAT_MS
@@ -40,9 +41,11 @@ class Outcomes(Part):
         """Rounds that added a range which no other member has stored yet."""
         self._timer = self.timers.new(self._announce_withheld)
 
+    @override
     def messages(self) -> Messages:
         return {QueryRound: self.queried, Recall: self._recalled, RangeStored: self._range_stored}
 
+    @override
     def enter(self) -> None:
         self._timer.within()
 
@@ -50,6 +53,7 @@ class Outcomes(Part):
         self._rounds[epoch] = found
         self.effects.change(PutRound(epoch, found))
 
+    @override
     def start(self) -> None:
         """Abort the rounds that were open before the restart (safety.md S9)."""
         for epoch in [epoch for epoch, found in self._rounds.items() if not found.done]:

@@ -8,6 +8,8 @@ on. So after a restart, the coordinator issues none of the addresses that it too
 * An operator removes another host here.
 """
 
+from typing import override
+
 from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.part import Part
@@ -34,6 +36,7 @@ class UnannouncedTakeover(Part):
         self._contested_ms: dict[str, int] = {}
         """Earlier member → when it last answered without confirming this host."""
 
+    @override
     def start(self) -> None:
         for piece in self._taken():
             for unleased in difference([piece], self.table.leased(*piece)):

@@ -6,6 +6,7 @@ writes the document `router/ADDRESS`. The document stays, as the router outlives
 
 from collections.abc import Iterable
 from contextlib import suppress
+from typing import override
 
 from ringipam.api.host import NoteRouter
 from ringipam.core.part import Part, Verbs
@@ -24,6 +25,7 @@ class Routers(Part):
         self._read(versions[0] for versions in self.shared.documents.values())
         self.shared.on_news.append(self._read)
 
+    @override
     def verbs(self) -> Verbs:
         return {NoteRouter: self._note}
 

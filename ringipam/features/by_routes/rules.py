@@ -1,6 +1,7 @@
 """Stores the leases of addresses that are unique by routes. The ring does not decide about them."""
 
 from functools import partial
+from typing import override
 
 from ringipam.api.leases import Allocate, Leased
 from ringipam.core.durable import Stored
@@ -37,6 +38,7 @@ class Records(Part):
         self._explaining = explaining
         self._checks: Waiting[RecordLease] = Waiting(state)
 
+    @override
     def verbs(self) -> Verbs:
         return {RecordLease: self.record}
 

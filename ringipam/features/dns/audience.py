@@ -13,6 +13,7 @@ A host of release 0.6 cannot subscribe. It polls, and gets the changes for a whi
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import override
 
 from ringipam.core.gossip.circle import next_after
 from ringipam.core.part import Messages, Part
@@ -58,6 +59,7 @@ class Audience(Part):
         """Notices changes of links and members, which wake a calm host."""
         self._following_up = self.timers.new(self._review)
 
+    @override
     def messages(self) -> Messages:
         return {NamesUnwanted: self._unwanted}
 

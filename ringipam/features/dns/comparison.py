@@ -8,6 +8,8 @@ If some hosts have a version and others lack it, one of these others is next to 
 every loss. The publisher sees to it that at least one host has the version (audience.py).
 """
 
+from typing import override
+
 from ringipam.core.part import Messages, Part
 from ringipam.core.peer import Peer
 from ringipam.features.dns.audience import Audience
@@ -29,6 +31,7 @@ class Comparison(Part):
         self._comparing = self.timers.new(self._compare)
         self._checking = self.timers.new(self._check)
 
+    @override
     def messages(self) -> Messages:
         return {NamesWanted: self._asked, NamesVersions: self._compared}
 

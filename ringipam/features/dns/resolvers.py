@@ -5,7 +5,7 @@ import sys
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_address, to_address
@@ -26,6 +26,7 @@ class NameServer(NamedTuple):
     host: str
     port: int = PORT
 
+    @override
     def __str__(self) -> str:
         return self.host if self.port == PORT else format_endpoint(*self)
 

@@ -1,6 +1,7 @@
 """Notices that a member without a link may have restarted. A member with a link shows that by a new link."""
 
 from collections.abc import Callable
+from typing import override
 
 from ringipam.core.part import Messages, Part
 from ringipam.core.peer import Peer
@@ -18,6 +19,7 @@ class Restarts(Part):
         self._processes: dict[str, str] = {}
         """Member → the nonce of its process, as its last probe or answer to a probe has shown it."""
 
+    @override
     def messages(self) -> Messages:
         return {RecallQuery: self._tell, Ping: self._probed, Ack: self._probed}
 

@@ -15,6 +15,7 @@ neighbours of a dense mesh.
 """
 
 from dataclasses import dataclass, field
+from typing import override
 
 from ringipam.core.members.routing import LINKED_WANTED
 from ringipam.core.part import Messages, Part
@@ -94,9 +95,11 @@ class Subscriber(Part):
         """Notices changes of links and members, which wake a calm host."""
         self._following_up = self.timers.new(self._review)
 
+    @override
     def messages(self) -> Messages:
         return {NamesChanged: self._received, NamesPage: self._received}
 
+    @override
     def warnings(self) -> list[str]:
         silent = (peer for peer, table in self._tables.items() if table.unanswered > SILENT_TRIES)
         hosts = ", ".join(sorted(map(name_of, filter(self.members.reachable, silent))))

@@ -6,7 +6,7 @@ import unicodedata
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby, islice
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from msgspec import Struct, ValidationError, convert
 
@@ -75,6 +75,7 @@ class Remark(NamedTuple):
     place: str
     text: str
 
+    @override
     def __str__(self) -> str:
         return f"{self.place}: {self.text}" if self.place else self.text
 

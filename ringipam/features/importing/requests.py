@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import groupby
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, override
 
 from msgspec import Struct, ValidationError, convert, field
 
@@ -78,6 +78,7 @@ class ImportBatch(Request[None], frozen=True):
     claims: Annotated[Sequence[Claim], _listed(Claim, "Each with `id`, and `address` as ADDRESS/LEN.")]
     timeout_ms: Timeout
 
+    @override
     async def send(self, ask: Ask) -> None:
         machines = [
             _of_machines("add_machine", machine=new.machine, mac=new.mac, description=new.description or None)
@@ -102,6 +103,7 @@ class KeepBatch(Request[None], frozen=True):
     leases: Annotated[Sequence[KeptLease], _listed(KeptLease, "Each with `address` and `lease`.")]
     timeout_ms: Timeout
 
+    @override
     async def send(self, ask: Ask) -> None:
         await _ask_all(ask, [Keep(parse_address(kept.address), kept.lease, self.timeout_ms) for kept in self.leases])
 
@@ -113,6 +115,7 @@ class UndoBatch(Request[None], frozen=True):
     leases: Annotated[Sequence[MadeLease], _listed(MadeLease, "Each with `id` and `lease`.")]
     machines: Annotated[Sequence[str], _listed(str, "Their names.")]
 
+    @override
     async def send(self, ask: Ask) -> None:
         async def unless_gone(verb: Verb) -> None:
             with suppress(NotFoundError):

@@ -6,6 +6,7 @@ claim asks for its own address.
 """
 
 from functools import partial
+from typing import override
 
 from ringipam.core.durable import Stored
 from ringipam.core.lasting.lasting import Lasting
@@ -36,6 +37,7 @@ class Ground(Part):
         self._gathering: Waiting[list[Waiter]] = Waiting(state, lambda _: None, self._stop)
         self._timer = self.timers.new(self._check)
 
+    @override
     def verbs(self) -> Verbs:
         return {ShowObstacles: self._show, Gather: self._gather, Keep: self._keep}
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
+from typing import override
 
 from msgspec.structs import replace
 
@@ -68,9 +69,11 @@ class Dhcp(LastingHooks):
         self._unparking = self.timers.new(self._unpark)
         self._waits: list[_Wait] = []
 
+    @override
     def verbs(self) -> Verbs:
         return {ServeDhcp: self._serve}
 
+    @override
     def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
         """Call `on_result` with "" once the server of this host offers these addresses as it should.
 
@@ -93,6 +96,7 @@ class Dhcp(LastingHooks):
             wait.timer.stop()
             wait.on_result(problem)
 
+    @override
     def why_unserved(self, subnet: Cidr) -> str:
         """Of other hosts, only the subnets that they serve are known, not their options."""
         here = self.settings.name
@@ -108,6 +112,7 @@ class Dhcp(LastingHooks):
             f" Give {here} an interface on the machines' network, or run another server there"
         )
 
+    @override
     def note_changes(self, addresses: set[int]) -> None:
         if self._networks:
             self._changed |= addresses

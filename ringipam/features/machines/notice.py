@@ -6,6 +6,7 @@ knew, so it then compares the lasting leases. Members are asked as in anti-entro
 """
 
 from collections.abc import Callable, Iterable
+from typing import override
 
 from msgspec import json
 
@@ -42,9 +43,11 @@ class Notice(Part):
         """The informed members that had the same lasting leases since."""
         self._timer = self.timers.new(self._ask)
 
+    @override
     def messages(self) -> Messages:
         return {Members: self._answered, CompareRegister: self._compared}
 
+    @override
     def enter(self) -> None:
         if self.unknown:
             self._timer.within()

@@ -1,7 +1,7 @@
 """The requests about machines and their DHCP servers, and their answers."""
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, NamedTuple
+from typing import Annotated, NamedTuple, override
 
 from msgspec import Struct
 
@@ -97,6 +97,7 @@ class AddressMachine(Request[Leased], frozen=True):
     ] = ""
 
     @staticmethod
+    @override
     def result(answer: Leased) -> Addressed:
         return Addressed(answer.lease, answer.unreached)
 
@@ -109,6 +110,7 @@ class AssociateMachine(Request[None], frozen=True):
     address: AddressField
     on: Switch = True
 
+    @override
     def ends_a_use(self) -> bool:
         return not self.on
 
@@ -122,6 +124,7 @@ class RemoveMachine(Request[None], frozen=True):
 
     name: MachineName
 
+    @override
     def ends_a_use(self) -> bool:
         return True
 

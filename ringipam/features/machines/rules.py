@@ -6,6 +6,7 @@ A machine's own addresses are lasting leases, so they survive the loss of any ho
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import islice
+from typing import override
 
 from msgspec.structs import replace
 
@@ -70,6 +71,7 @@ class Machines(Part):
         self._removals: Waiting[RemoveMachine] = Waiting(state)
         self._associations: Waiting[AssociateMachine] = Waiting(state)
 
+    @override
     def verbs(self) -> Verbs:
         return {
             PutMachine: partial(self._named, self._put),
@@ -346,6 +348,7 @@ class Machines(Part):
             description=machine.description,
         )
 
+    @override
     def warnings(self) -> list[str]:
         """Interfaces with two addresses in a network. They got them on two sides of a partition.
 

@@ -1,6 +1,7 @@
 """Leases a name by leasing its address. No other host is asked about the name."""
 
 from shlex import quote
+from typing import override
 
 from ringipam.api.leases import Allocate, ClaimAddress, LeaseReport
 from ringipam.core.part import Part, Verbs
@@ -18,6 +19,7 @@ class Leasing(Part):
         super().__init__(state)
         self._catalogue = catalogue
 
+    @override
     def verbs(self) -> Verbs:
         return {ChooseAddress: self._choose, NameLease: self._name, ReadSets: self._read}
 

@@ -1,7 +1,7 @@
 """The requests about leased names, and their answers."""
 
 from collections.abc import Awaitable, Mapping
-from typing import Annotated
+from typing import Annotated, override
 
 from msgspec import Struct
 from msgspec.structs import asdict
@@ -162,6 +162,7 @@ class LeaseName(Request[LeasedNameReport], frozen=True, kw_only=True):
     labels: Labels
     timeout_ms: Timeout
 
+    @override
     def send(self, ask: Ask) -> Awaitable[Answer]:
         return _lease(ask, ChooseAddress(self.set_, self.name, self.holder, self.labels, self.timeout_ms))
 
@@ -178,6 +179,7 @@ class ClaimName(Request[LeasedNameReport], frozen=True):
     labels: Labels
     timeout_ms: Timeout
 
+    @override
     def send(self, ask: Ask) -> Awaitable[Answer]:
         return _lease(ask, ChooseAddress("", self.name, self.holder, self.labels, self.timeout_ms))
 
@@ -190,6 +192,7 @@ class ShowLeasedNames(Request[LeasedNamesReport], frozen=True):
     own: Annotated[bool, Outer("List and count only the leases of this host, and ask no other host.")] = False
     name: Annotated[str, Outer("List and count only this name.", lambda text: text.strip().lower())] = ""
 
+    @override
     async def send(self, ask: Ask) -> LeasedNamesReport:
         known = await ask(ReadSets(self.set_))
         assert isinstance(known, KnownSets)

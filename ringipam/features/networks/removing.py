@@ -8,6 +8,7 @@ A creation that was interrupted leaves closed pools and no table. They count as 
 
 from collections.abc import Iterable, Sequence
 from functools import partial
+from typing import override
 
 from ringipam.core.learning import OnceLearned
 from ringipam.core.leases.surveys import Survey
@@ -38,6 +39,7 @@ class Removing(Part):
         self._find_once_learned = OnceLearned(peer.state, self._find)
         self._waiting: Waiting[DeleteNetwork] = Waiting(peer.state)
 
+    @override
     def verbs(self) -> Verbs:
         return {FindNetwork: self._find_once_learned, DeleteNetwork: self._delete}
 

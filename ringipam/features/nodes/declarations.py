@@ -9,6 +9,7 @@ often deletes a host together with the hosts that have its replicas.
 """
 
 from contextlib import suppress
+from typing import override
 
 from msgspec import DecodeError, Struct, json
 
@@ -36,6 +37,7 @@ class Declarations(Part):
         super().__init__(peer.state)
         self._told: DeclareNode | None = None
 
+    @override
     def verbs(self) -> Verbs:
         return {DeclareNode: self._note}
 
@@ -45,6 +47,7 @@ class Declarations(Part):
             self.timers.stir()
         self.effects.reply(request, None)
 
+    @override
     def enter(self) -> None:
         if self.settings.kubernetes_remove_deleted or self._own_slots():
             self.timers.every(CHECK_MS, self._publish, slows=True)

@@ -4,6 +4,8 @@ A seed without a ring dials all Nodes: any of them may have an older ring, and t
 (safety.md S25). Any other host needs only some links, as gossip then names the members.
 """
 
+from typing import override
+
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
@@ -22,6 +24,7 @@ class Dialling(Part):
         self._election = peer.election
         self._election.postpone("this host waits for the Kubernetes API server, as other Nodes may have a ring")
 
+    @override
     def verbs(self) -> Verbs:
         return {DialNodes: self._dial}
 

@@ -11,6 +11,8 @@ agree, and any member that has a link to a target prevents the removal (safety.m
 that they act are as harmless as two operators.
 """
 
+from typing import override
+
 from ringipam.api.cluster import RemovePeers
 from ringipam.core.members.unheard import unheard_ms
 from ringipam.core.part import Part, Verbs
@@ -36,6 +38,7 @@ class Removing(Part):
         self._next_ms = 0
         """When the Nodes may be judged again."""
 
+    @override
     def verbs(self) -> Verbs:
         return {AreNodesWanted: self._answer_wanted, JudgeNodes: self._answer_verdict}
 

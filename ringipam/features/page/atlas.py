@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
+from typing import override
 
 from ringipam.core.part import Messages, Verbs
 from ringipam.core.ring.intervals import Intervals
@@ -58,9 +59,11 @@ def _leased_and_spare(grid: Grid, book: Book) -> tuple[Counter[int], Counter[int
 
 
 class Atlas(Survey[Tally]):
+    @override
     def messages(self) -> Messages:
         return {TallyQuery: self._asked, Tallies: self.exchanges.answered}
 
+    @override
     def verbs(self) -> Verbs:
         return {ShowMap: self._show}
 

@@ -7,6 +7,7 @@ Nothing that is learned here is used for anything but the page.
 
 from collections import Counter
 from collections.abc import Sequence
+from typing import override
 
 from msgspec.structs import replace
 
@@ -65,9 +66,11 @@ class Glances(Part):
         self._spare_ms = 0
         self._census = OwnCensus(self)
 
+    @override
     def messages(self) -> Messages:
         return {GlanceQuery: self._asked, Glance: self._told, Knock: self._knocked_at, Knocked: self._knocks.answered}
 
+    @override
     def verbs(self) -> Verbs:
         return {ShowHosts: self._show, NameRelease: self._name}
 

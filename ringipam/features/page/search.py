@@ -6,6 +6,7 @@ from datetime import datetime
 from functools import partial
 from heapq import nsmallest
 from itertools import chain
+from typing import override
 
 from msgspec import UNSET
 
@@ -48,9 +49,11 @@ class Search(Survey[Hits]):
         super().__init__(peer)
         self._names = peer.state.address_names
 
+    @override
     def messages(self) -> Messages:
         return {HitsQuery: self._asked, AllHits: self.exchanges.answered}
 
+    @override
     def verbs(self) -> Verbs:
         return {Find: self._find}
 

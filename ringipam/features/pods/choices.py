@@ -4,6 +4,8 @@ A host that has just started or joined may lack the document that matters. Then 
 not get another address silently.
 """
 
+from typing import override
+
 from msgspec.structs import replace
 
 from ringipam.api.host import FindNamespacePools, NamespacePools
@@ -32,6 +34,7 @@ class Choices(Part):
         self._requests: Waiting[Question] = Waiting(peer.state, self._too_late)
         self._retrying = self.timers.new(self._retry)
 
+    @override
     def verbs(self) -> Verbs:
         return {ChooseKept: self._ask, FindNamespacePools: self._ask}
 

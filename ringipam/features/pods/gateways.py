@@ -9,6 +9,8 @@ lease covers the time until `ptp` has put the gateway on an interface. A DEL end
 interface: the 30 s cover that, and the time until the daemon looks at the interfaces again. They begin anew at a start.
 """
 
+from typing import override
+
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.features.pods.stays import Stays
@@ -29,6 +31,7 @@ class IdleGateways(Part):
         self._looking = self.timers.new(self._look, LOOK_MS, slows=True)
         self.shared.on_news.append(lambda _: self.enter())
 
+    @override
     def enter(self) -> None:
         """Nothing is watched while the plan has no table of namespaces."""
         if self._stays.namespaces:

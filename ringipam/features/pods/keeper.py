@@ -13,6 +13,7 @@ dead host stays in use until that host is removed.
 
 from contextlib import suppress
 from datetime import UTC, datetime
+from typing import override
 
 from msgspec.structs import replace
 
@@ -37,9 +38,11 @@ class Keeper(Part):
         self._updates = self.timers.new(self._update, UPDATE_MS, slows=True)
         self.shared.on_news.append(self._note_news)
 
+    @override
     def verbs(self) -> Verbs:
         return {NoteKept: self._note_leases, ShowKept: self._show, ForgetKept: self._forget}
 
+    @override
     def enter(self) -> None:
         self._plan_updates()
 
@@ -142,6 +145,7 @@ class Keeper(Part):
             )
         return KeptReport(rows)
 
+    @override
     def warnings(self) -> list[str]:
         warnings = []
         if self._stays.is_full:

@@ -1,7 +1,7 @@
 """The requests that drain, retire and restore a range, and their answers."""
 
 from collections.abc import Awaitable
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, Literal, NamedTuple, override
 
 from msgspec import Struct
 
@@ -95,6 +95,7 @@ class ShowLeft(Request[LeftReport], frozen=True):
 
     range: RangeField
 
+    @override
     async def send(self, ask: Ask) -> LeftReport:
         planned, leases, unreachable = await find_left(ask, self.range)
         shown = list(map(LeaseReport.of, leases))
@@ -110,6 +111,7 @@ class DrainRange(Request[RangeStateReport], frozen=True):
 
     range: RangeField
 
+    @override
     def send(self, ask: Ask) -> Awaitable[Answer]:
         return ask(MarkRange(self.range, DRAINING))
 
@@ -120,6 +122,7 @@ class RestoreRange(Request[RangeStateReport], frozen=True):
 
     range: RangeField
 
+    @override
     def send(self, ask: Ask) -> Awaitable[Answer]:
         return ask(MarkRange(self.range, None))
 
@@ -135,6 +138,7 @@ class RetireRange(Request[RangeStateReport], frozen=True):
 
     range: RangeField
 
+    @override
     async def send(self, ask: Ask) -> RangeStateReport:
         """A member confirms after its commit, and issues nothing there afterwards. So the last check is complete."""
         await self._mark(ask, "was not retired", dry_run=True)

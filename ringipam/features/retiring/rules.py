@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from functools import partial
+from typing import override
 
 from ringipam.core.durable import Stored
 from ringipam.core.learning import check_has_learned, check_has_ring
@@ -40,6 +41,7 @@ class RangeStates(Part):
         self._surveying: Waiting[None] = Waiting(peer.state)
         self._shows: Waiting[Cidr] = Waiting(peer.state, self._planned)
 
+    @override
     def verbs(self) -> Verbs:
         return {MarkRange: self._mark, ShowRange: self._show, SurveyRange: self._survey}
 
@@ -108,6 +110,7 @@ class RangeStates(Part):
                 " with `ringipam range add`"
             )
 
+    @override
     def warnings(self) -> Iterator[str]:
         for whole in self.ranges.all:
             if len(self.shared.rivals(f"{RANGE}{whole}")) > 1:
@@ -133,6 +136,7 @@ class SpareGateways(Part):
         self._looking = self.timers.new(self._release, GATEWAYS_MS)
         self.shared.on_news.append(lambda _: self.enter())
 
+    @override
     def enter(self) -> None:
         """There is a timer only while a range is draining, or a retired one has leases."""
         closed = self.pools.closed.items()

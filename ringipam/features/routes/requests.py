@@ -1,6 +1,6 @@
 """The requests about routes to the containers of other hosts, and their answers."""
 
-from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, override
 
 from msgspec import Struct
 
@@ -182,5 +182,6 @@ class SwitchTunnels(Request[SwitchedReport], frozen=True):
     timeout_ms: Timeout
     force: Annotated[bool, Outer("Switch them on all the same. Hosts without a tunnel are then cut off.")] = False
 
+    @override
     async def send(self, ask: Ask) -> Answer:
         return await with_a_ring(ask, self, self.timeout_ms)

@@ -1,6 +1,7 @@
 """Possession is a route: says which host forwards packets to which addresses (docs/design/features.md, "Routes")."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import override
 
 from msgspec.structs import replace
 
@@ -79,6 +80,7 @@ class NextHops(Part):
         self._claimed_for: object = None
         """What `_claimed` was computed from."""
 
+    @override
     def verbs(self) -> Verbs:
         return {FindRoutes: self._find}
 

@@ -14,6 +14,7 @@ document, which tells such a host that an operator wants plain packets.
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import override
 
 from ringipam.core.learning import OnceLearned, check_has_learned, check_has_ring
 from ringipam.core.members.receipts import Unconfirmed
@@ -95,9 +96,11 @@ class TunnelSwitch(Part):
         self._looking = self.timers.new(self._look, LOOK_MS)
         self.shared.on_news.append(lambda _: self._stand_aside())
 
+    @override
     def verbs(self) -> Verbs:
         return {SwitchTunnels: self._switch_once_learned, TellTunnel: self._tell, ReleaseTunnelAddress: self._release}
 
+    @override
     def enter(self) -> None:
         founders = self._election.founders
         if founders and self.settings.tunnels:  # all founders make the same version
@@ -106,6 +109,7 @@ class TunnelSwitch(Part):
             self.shared.change({ATTEMPT: ""})  # the attempt has ended with the last process
         self._stand_aside()
 
+    @override
     def warnings(self) -> Iterator[str]:
         state, _ = state_of(self.shared)
         is_current = self.shared.compared or not self.members.others()

@@ -6,6 +6,7 @@ the hosts off from it meanwhile. The first host with such a lease writes the doc
 
 from collections.abc import Iterable
 from contextlib import suppress
+from typing import override
 
 from ringipam.core.members.greetings import is_oldest
 from ringipam.core.part import Part
@@ -27,6 +28,7 @@ class UnusedRanges(Part):
         self._soon = self.timers.new(self.note_leases)
         self.shared.on_news.append(self._heard)
 
+    @override
     def enter(self) -> None:
         self.timers.every(CHECK_MS, self.note_leases, slows=True)
 

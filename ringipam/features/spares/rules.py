@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
+from typing import override
 
 from msgspec.structs import replace
 
@@ -92,6 +93,7 @@ class Spares(Part):
         self._kept: dict[str, tuple[Pool, Range]] = {}
         """The pools of which this host keeps spare addresses, with their addresses."""
 
+    @override
     def verbs(self) -> Verbs:
         return {KeepSpares: self._keep, UseSpare: self._use}
 
@@ -111,6 +113,7 @@ class Spares(Part):
     def _stored_ids(self) -> set[str]:
         return {lease.id for lease in chain(self.leases, self.holders.displaced) if spare_pool(lease.id)}
 
+    @override
     def conflicts(self) -> Iterator[ConflictReport]:
         """The addresses that another host on the network uses."""
         for lease in self._all():
@@ -121,6 +124,7 @@ class Spares(Part):
                 )
                 yield ConflictReport.of(lease.span, [lease], lease.state_since, advice)
 
+    @override
     def warnings(self) -> Iterator[str]:
         if not (self.former.sought or self._down):
             return

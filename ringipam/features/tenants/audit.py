@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from json import JSONEncoder
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 from urllib.parse import parse_qsl
 
 from msgspec import DecodeError, Struct, json
@@ -46,6 +46,7 @@ class _Answer(Struct):
     name: str = ""
     lease: _Answer | str = ""
 
+    @override
     def __str__(self) -> str:
         if isinstance(self.lease, _Answer):
             return f"{self.name} with {self.lease}"

@@ -6,6 +6,8 @@
 last piece. So the host then asks the members for the hash of their tokens, until the hashes match its own.
 """
 
+from typing import override
+
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
@@ -32,6 +34,7 @@ class CatchingUp(Part):
         if self.members.others() and any(name.startswith(TOKEN) for name in self.shared.contents):
             self._receipts.doubted.add(TOKEN)
 
+    @override
     def enter(self) -> None:
         if TOKEN in self._receipts.doubted:
             self._asking.within()

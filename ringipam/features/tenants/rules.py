@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import partial
+from typing import override
 
 from msgspec import json
 
@@ -52,6 +53,7 @@ class Tokens(Part):
         peer.planner.consequences.append(self._end_with_tenants)
         peer.forgetting.on_agreed.append(self._end_generations)
 
+    @override
     def verbs(self) -> Verbs:
         return {
             StoreToken: self._store,
@@ -205,6 +207,7 @@ class Tenants(Part):
         for tenant, pool, reason in withheld(tenants, plan.pool, self.ranges.all):
             raise RequestError(f"tenant {tenant}: the pool {pool} {reason}", keys=[TENANT, tenant])
 
+    @override
     def warnings(self) -> list[str]:
         if self._warned_for is not self.planned.plan:
             self._warned_for = self.planned.plan

@@ -4,6 +4,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import override
 
 from ringipam.core import keys
 from ringipam.core.holders.kinds.virtual import UNKNOWN_MS, GroupUse
@@ -77,27 +78,34 @@ class VirtualAddresses(LastingHooks):
                 unleased.append((address, length))
         return unleased
 
+    @override
     def labels(self, lease: Lease) -> dict[str, str]:
         return self.rules.labels(lease)
 
+    @override
     def first_labels(self, lease: Lease) -> dict[str, str]:
         return self.rules.first_labels(lease)
 
+    @override
     def is_second_step(self, lease: Lease, labels: Mapping[str, str]) -> bool:
         return self.rules.is_second_step(lease, labels)
 
+    @override
     def must_stop(self, lease: Lease) -> list[str]:
         return self.rules.must_stop(lease)
 
     # ── what is configured ───────────────────────────────────────────────────────────────────────
 
+    @override
     def enter(self) -> None:
         if not self.rules.is_introduced:
             self.effects.put(keys.INTRODUCED, value=False)  # in the record in which it gets its ring
 
+    @override
     def start(self) -> None:
         self.timers.new(partial(self.answer, frozenset())).at(self.rules.known_ms)
 
+    @override
     def when_done(self, leases: Sequence[Lease], on_result: Callable[[str], None]) -> None:
         """Call `on_result` with "" once no group of this host uses these addresses against their leases."""
         if reason := self.rules.why_not_confirming(leases):

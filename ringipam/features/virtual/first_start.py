@@ -9,6 +9,7 @@ that is to get the group asks, so that the messages do not grow with the square 
 
 from collections.abc import Callable
 from functools import partial
+from typing import override
 
 from ringipam.core.leases.explaining import Explaining
 from ringipam.core.part import Part
@@ -78,6 +79,7 @@ class FirstStart(Part):
         error = why_not_plan(address, self._leases.get(address, ()), f"an address of group {group}", is_virtual=True)
         return error.message if error is not None else ""
 
+    @override
     def warnings(self) -> list[str]:
         refusals = filter(None, map(self.refusal, sorted(self._leases)))
         return [f"a virtual address stays down, as {refusal}" for refusal in refusals]

@@ -1,5 +1,7 @@
 """Shares which neighbours the hosts know on their networks, so that a new holder of an address can tell all of them."""
 
+from typing import override
+
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.state import State
 from ringipam.features.virtual.messages import Neighbours
@@ -17,9 +19,11 @@ class NeighbourExchange(Part):
         self._known: dict[int, tuple[Neighbour, int]] = {}
         """Address → what another host told last, and when."""
 
+    @override
     def messages(self) -> Messages:
         return {Neighbours: self._told}
 
+    @override
     def verbs(self) -> Verbs:
         return {ShareNeighbours: self._share}
 

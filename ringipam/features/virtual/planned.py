@@ -1,5 +1,7 @@
 """Tells the daemon the groups of the address plan, without waiting for other changes of the plan to be stored."""
 
+from typing import override
+
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.features.virtual.requests import GroupsOfPlan, ReadGroups
@@ -11,6 +13,7 @@ class PlannedGroups(Part):
         super().__init__(state)
         self._answer = GroupsOfPlan(version=b"", groups={})
 
+    @override
     def verbs(self) -> Verbs:
         return {ReadGroups: self._read}
 

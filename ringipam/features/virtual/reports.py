@@ -1,5 +1,7 @@
 """Shows operators where groups are and why, and takes their orders to move groups (docs/groups.md)."""
 
+from typing import override
+
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
@@ -34,6 +36,7 @@ class GroupReports(Part):
         self._virtual = virtual
         self._first_start = first_start
 
+    @override
     def verbs(self) -> Verbs:
         return {MoveGroup: self._move, Drain: self._drain, ShowGroups: self._show}
 
@@ -98,6 +101,7 @@ class GroupReports(Part):
             if (why := self._groups.reasons(peer).get(name)) is not None and group.admits(self._groups.tags(peer))
         }
 
+    @override
     def warnings(self) -> list[str]:
         """A drain, the groups that no host can have as a whole, and those whose mode does not hold yet."""
         warnings = []

@@ -1,6 +1,7 @@
 """A voter's part in deciding where virtual addresses are up (safety.md V1 to V3)."""
 
 from dataclasses import dataclass
+from typing import override
 
 from ringipam.core.holders.kinds.virtual import may_have_left_group
 from ringipam.core.part import Messages, Part
@@ -29,6 +30,7 @@ class Supporter(Part):
         self._voters = voters
         self._supported: dict[int, _Supported] = {}
 
+    @override
     def messages(self) -> Messages:
         return {Beat: self._beat, GiveUp: self.given_up}
 

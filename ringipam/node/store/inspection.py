@@ -6,6 +6,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import override
 
 from msgspec import Struct, field
 
@@ -116,6 +117,7 @@ def _read(db: sqlite3.Connection) -> Inspection:
 
 
 class _Salvager(Reader):
+    @override
     def rows(self, table: str) -> Iterator[Row]:
         """Yield all rows that can be read. After a damaged page, the remaining rows are read from the end."""
         seen: set[Row] = set()

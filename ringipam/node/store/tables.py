@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv6Address
 from itertools import starmap
 from socket import AF_INET, AF_INET6, inet_pton
 from sys import intern
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 import msgpack
 from msgspec import DecodeError
@@ -71,6 +71,7 @@ class Fault(NamedTuple):
     miscounted: bool = False
     """Whether only the row count in `sums` is wrong. The checksums show that all rows are present."""
 
+    @override
     def __str__(self) -> str:
         where = f"table {self.table}" if self.row is None else f"table {self.table}, row {self.row!r:.80}"
         return f"{where}: {self.what}"

@@ -8,7 +8,7 @@ import sqlite3
 from collections.abc import Callable, Iterable
 from functools import cache
 from itertools import chain
-from typing import Any
+from typing import Any, override
 
 from ringipam.core import keys
 from ringipam.core.durable import BeginAnew, Change, PutAcceptor, Record, Recorded, Stored
@@ -28,6 +28,7 @@ BY_FIELD = {table.field: (name, table) for name, table in TABLES.items()}
 class _Entries(dict[Any, Any]):
     """The changed entries of a table: the latest value of each, or `DROPPED` if it was removed."""
 
+    @override
     def pop(self, key: Any, default: object = None) -> object:
         self[key] = DROPPED
         return default

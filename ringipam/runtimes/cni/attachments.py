@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from os.path import dirname
+from typing import override
 
 import trio
 
@@ -70,6 +71,7 @@ class Attachments(RuntimeLeases):
             if lease.labels.get(NETWORK) == network and lease.labels.get(INTERFACE) == call.interface
         ]
 
+    @override
     async def release(self, lease: Lease) -> bool:
         is_released = await super().release(lease)
         self.pending_del.discard(lease.lease)

@@ -6,7 +6,7 @@ Docker keeps the id as long as it knows the network, so the daemon does not stor
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, override
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
@@ -76,6 +76,7 @@ class DockerPool:
             if not self.issuable.size:
                 raise RequestError(f"--ip-range {self.part} has no address that may be issued in {self.subnet}")
 
+    @override
     def __str__(self) -> str:
         part = f",{self.part}" if self.part else ""
         return f"{self.space}:{self.subnet}{part}" + (f"#{self.block[0]}:{self.block[1]}" if self.block else "")

@@ -1,5 +1,7 @@
 """Queues grow with the pending work only, and the rate of messages is bounded."""
 
+from typing import override
+
 from ringipam.core.events import Effect, Event, Send
 from ringipam.core.ownership.donor import HELD_MAX
 from sim.checkers.base import Checker
@@ -23,6 +25,7 @@ class NothingGrowsWithoutBound(Checker):
         self._steps: dict[str, int] = {}
         self._said: dict[str, tuple[int, int]] = {}  # host → window, messages in it
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         name = host.name
         steps = self._steps[name] = self._steps.get(name, 0) + 1
@@ -35,6 +38,7 @@ class NothingGrowsWithoutBound(Checker):
         if steps % EVERY == 0:
             self._look(host)
 
+    @override
     def finished(self) -> None:
         """There were no requests for a while, so that few rumours may be left."""
         for host in self.world.members():

@@ -1,5 +1,7 @@
 """Every lease that a user was told of is on the disk until the user releases it."""
 
+from typing import override
+
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.durable import Change, PutLease, PutRegistration
 from ringipam.model.lease import Lease
@@ -16,6 +18,7 @@ class AcknowledgedIsDurable(Checker):
         self._durable: set[str] = set()
         """All leases that were ever durable, as one may be released before a list that contains it is read."""
 
+    @override
     def asked(self, request: Request) -> None:
         """Once a release is requested, the lease may exist or not."""
         if releases(request.verb):
@@ -24,6 +27,7 @@ class AcknowledgedIsDurable(Checker):
                 if frees(request.verb, lease):
                     del mine[lease.lease]
 
+    @override
     def answered(self, request: Request) -> None:
         host = self.world.hosts[request.host]
         for lease in (leased.lease for _, leased in containers(request)):
@@ -42,16 +46,19 @@ class AcknowledgedIsDurable(Checker):
                     if lease.lease not in self._durable:
                         self.fail(f"{host.name} lists {lease.address} for {lease.id}, which was never durable")
 
+    @override
     def wiped(self, host: Host) -> None:
         mine = self._acknowledged.get(host.name, {})
         for number in [number for number in mine if number not in host.disk.durable.leases]:
             del mine[number]
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         self._durable.update(change.lease.lease for change in changes if type(change) is PutLease)
         self._durable.update(change.registration.lease.lease for change in changes if type(change) is PutRegistration)
         self._look(host)
 
+    @override
     def restarted(self, host: Host) -> None:
         self._durable.update(host.disk.durable.leases)
         self._durable.update(change.lease.lease for change in host.disk.durable.register.values())

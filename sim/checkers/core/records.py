@@ -5,6 +5,7 @@ changes that may be passed. This checker lists those that must not be, so a mist
 """
 
 from collections.abc import Collection
+from typing import override
 
 from ringipam.core import durable
 from ringipam.core.events import Effect, Event, Persist, Reply, Send
@@ -21,6 +22,7 @@ DOCUMENTS = "group/", "voters/", "searched/", "pinned/", "drained/", "adding/"
 
 
 class OneRecordAStep(Checker):
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         for effect in effects[1:]:
             if type(effect) is Persist:

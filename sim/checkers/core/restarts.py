@@ -4,6 +4,8 @@ After each step with a record, a second peer is built from the future disk and c
 `NoAddressPossessedTwice` compares what it possesses with the other hosts.
 """
 
+from typing import override
+
 from ringipam.core.durable import Change, Stored
 from ringipam.core.events import Effect, Event
 from ringipam.core.rng import Rng
@@ -18,9 +20,11 @@ class RisesFromEveryRecord(Checker):
         super().__init__(world)
         self._ahead: dict[str, Stored] = {}
 
+    @override
     def restarted(self, host: Host) -> None:
         self._ahead[host.name] = host.disk.read()
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         ahead = self._ahead[host.name]
         for change in changes:

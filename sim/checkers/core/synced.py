@@ -1,5 +1,7 @@
 """When no commit is pending, the disk has the same ring and leases as memory (safety.md S14)."""
 
+from typing import override
+
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker
@@ -12,17 +14,21 @@ class DiskHoldsWhatMemoryDoes(Checker):
         super().__init__(world)
         self._behind: dict[str, int] = {}  # host → changes that are not durable yet
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         self._behind[host.name] = self._behind.get(host.name, 0) + len(changes)
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         self._behind[host.name] -= len(changes)
         if not self._behind[host.name]:
             self._compare(host)
 
+    @override
     def crashed(self, host: Host) -> None:
         self._behind[host.name] = 0
 
+    @override
     def finished(self) -> None:
         for host in self.world.hosts.values():
             if host.up and not self._behind.get(host.name):

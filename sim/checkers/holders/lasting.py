@@ -3,6 +3,8 @@
 Judged by requests and answers alone, apart from the number of copies.
 """
 
+from typing import override
+
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Release
 from ringipam.api.request import Verb
@@ -31,9 +33,11 @@ class LastingLeasesLast(Checker):
         self._before: tuple[Request, set[tuple[str, int]], dict[int, Lease]] | None = None
         """The latest request with a plan, the groups before it, and the leases that it ends unless it is refused."""
 
+    @override
     def restarted(self, host: Host) -> None:
         self._started_ms = self.world.loop.now
 
+    @override
     def asked(self, request: Request) -> None:
         verb = request.verb
         if isinstance(verb, Apply) and not verb.dry_run:
@@ -49,6 +53,7 @@ class LastingLeasesLast(Checker):
     def _is_wanted(self, lease: Lease) -> bool:
         return lease.class_ != "group" or (lease.id, lease.at) in self._planned
 
+    @override
     def answered(self, request: Request) -> None:
         if self.world.hosts[request.host].stranger:
             return
@@ -86,6 +91,7 @@ class LastingLeasesLast(Checker):
         up = {host.settings.peer for host in self.world.hosts.values() if host.up}
         return self.world.network.whole and peers <= up
 
+    @override
     def finished(self) -> None:
         """Every member knows every lasting lease, unless it has just started and gives no lasting leases yet."""
         for host in self.world.members():

@@ -1,5 +1,7 @@
 """What holds even where two holders of an address are excused (use.py): after old disks, clones and a second ring."""
 
+from typing import override
+
 from ringipam.core.durable import BeginAnew, Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker, answers, restores
@@ -19,6 +21,7 @@ class OldDataIsVerified(Checker):
         """Peer whose disk was put back → the peers whose disks show that."""
         uses.promises.append(self._promised)
 
+    @override
     def wiped(self, host: Host) -> None:
         peer, lapses = host.settings.peer, self.world.doubts.lapses
         for knowing in self._knowing.values():
@@ -57,6 +60,7 @@ class FormerUsersStay(Checker):
         self._has_lost_data = False
         uses.promises.append(self._promised)
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if isinstance(change, BeginAnew) and host in self._hosts and not host.fenced:
@@ -67,6 +71,7 @@ class FormerUsersStay(Checker):
                 }
                 self._known[host.name] = change.peer, held
 
+    @override
     def wiped(self, host: Host) -> None:
         self._has_lost_data = True
 
@@ -93,6 +98,7 @@ class RecoverySparesTheLiving(Checker):
     It would go on as a sound peer, and nothing would show that the containers of one machine run twice.
     """
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         world = self.world
         twin = world.hosts.get(world.doubts.copies.get(host.name, ""))
@@ -120,17 +126,21 @@ class RecoveryKeepsWhatWasTold(Checker):
         self._told: dict[str, set[str]] = {}
         """Host → the numbers of these leases."""
 
+    @override
     def wiped(self, host: Host) -> None:
         self._told[host.name] = set()
 
+    @override
     def restarted(self, host: Host) -> None:
         if host.name in self.world.doubts.copies:  # it cannot tell the work of a clone from data that it has lost
             self._told.pop(host.name, None)
 
+    @override
     def answered(self, request: Request) -> None:
         if request.host in self._told:
             self._told[request.host].update(leased.lease.lease for _, leased in answers(request))
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         if not self._told.get(host.name) or not restores(changes):
             return

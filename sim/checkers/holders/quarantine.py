@@ -1,5 +1,7 @@
 """A released address rests before it is issued again, over restarts and grants, unless no other is free (S20)."""
 
+from typing import override
+
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event
@@ -21,6 +23,7 @@ class ReleasedAddressesRest(Checker):
         self._released: dict[int, int] = {}  # address → release, in the world's time
         self._leases: dict[str, dict[str, int]] = {}  # host → lease → address
 
+    @override
     def restarted(self, host: Host) -> None:
         durable = host.disk.durable
         now, rest_ms = host.clock.now(self.world.loop.now), host.settings.rest_ms
@@ -30,6 +33,7 @@ class ReleasedAddressesRest(Checker):
         }
         self._leases[host.name] = {lease.lease: lease.at for lease in durable.leases.values()}
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         if not host.settings.quarantine_ms or host.stranger:
             return

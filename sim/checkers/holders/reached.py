@@ -1,6 +1,6 @@
 """In the end, the routes of every host lead to the hosts whose containers have the addresses."""
 
-from typing import Any
+from typing import Any, override
 
 from ringipam.core.events import Asked, Reply
 from ringipam.core.peer import Peer
@@ -13,6 +13,7 @@ from sim.world.host import Host
 
 
 class RoutesLeadToTheContainers(Checker):
+    @override
     def settled(self) -> None:
         members = self.world.members()
         for host in members:

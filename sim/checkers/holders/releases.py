@@ -1,5 +1,7 @@
 """A release frees only the lease that it names, however late or often it arrives (safety.md S22, the ABA problem)."""
 
+from typing import override
+
 from ringipam.api.cluster import Rejoin
 from ringipam.api.leases import Reconcile
 from ringipam.api.request import Verb
@@ -18,9 +20,11 @@ class ReleasesFreeTheirOwn(Checker):
         self._leases: dict[str, dict[str, Lease]] = {}
         self._since: dict[str, tuple[int, int]] = {}  # lease → its creation by the host's clock and by the world's
 
+    @override
     def restarted(self, host: Host) -> None:
         self._leases[host.name] = dict(host.disk.durable.leases)
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         leases = self._leases[host.name]
         shared = {change.registration.lease.lease for change in changes if isinstance(change, PutRegistration)}

@@ -19,7 +19,7 @@ must be shown as a conflict, so that operators can end it. The strict profile ex
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import combinations
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from msgspec.structs import replace
 
@@ -57,6 +57,7 @@ class Use(NamedTuple):
     span: Range
     lease: Lease | None = None
 
+    @override
     def __str__(self) -> str:
         where = f" on {self.host}" if self.host else ""
         return f"{self.kind} {self.holder}{where}"
@@ -163,6 +164,7 @@ class EachAddressHasOneUser(Checker):
         if use.lease is not None:
             self._told.pop(use.lease.lease, None)
 
+    @override
     def asked(self, request: Request) -> None:
         verb = request.verb
         if isinstance(verb, RemovePeers) and verb.force:
@@ -173,6 +175,7 @@ class EachAddressHasOneUser(Checker):
                 if self._ends(request, use):
                     del self._told[number]
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         """Note a `--take` that was carried out while another host uses the address."""
         if not (isinstance(event, Asked) and isinstance(event.verb, Resolve) and event.verb.take):
@@ -201,6 +204,7 @@ class EachAddressHasOneUser(Checker):
         )
         return is_dropped or ends(request.verb, use.lease)
 
+    @override
     def answered(self, request: Request) -> None:
         for verb, leased in answers(request):
             lease = leased.lease
@@ -301,6 +305,7 @@ class EachAddressHasOneUser(Checker):
         leases = owner.peer.leases.values() if owner.peer is not None else ()
         return any(address in lease.span and lease.lease not in self._told for lease in leases)
 
+    @override
     def crashed(self, host: Host) -> None:
         self._reported.pop(host.name, None)  # its last record may be lost
         if lives := self._lives.get(host.name):
@@ -320,6 +325,7 @@ class EachAddressHasOneUser(Checker):
             return block.span.covers(inside.lease.block.range)
         return False
 
+    @override
     def settled(self) -> None:
         """No host shows a conflict any more. So two users of an address would stay, and nobody would know."""
         unnoticed = [lapse.addresses for lapse in self.lapses if lapse.noticed_ms is None]
@@ -425,6 +431,7 @@ class EachAddressHasOneUser(Checker):
         """Whether a host has changed to the ring of another one, and could be heard there."""
         return self._ring(host) == self._ring(other) and self.heard(self._rings.since_ms.get(host), host)
 
+    @override
     def restarted(self, host: Host) -> None:
         self._lives.setdefault(host.name, []).append((self.world.loop.now, 0))
 
@@ -437,6 +444,7 @@ class EachAddressHasOneUser(Checker):
         assert use.lease is not None
         return self._told_in.get(use.lease.lease, self._ring(use.lease.host))
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if host.name in self.world.doubts.copies and (
             host.fenced or not host.disk.durable.meta.get(keys.ISSUED_AFTER.name)
@@ -449,6 +457,7 @@ class EachAddressHasOneUser(Checker):
         if ring:
             self._rings.of[host.name] = ring
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if isinstance(change, PutRound) and change.round.done:
@@ -483,6 +492,7 @@ class EachAddressHasOneUser(Checker):
         cut = network.is_cut(coordinator.name, host.name) or network.is_cut(host.name, coordinator.name)
         return not host.up or host.paused_until > self.world.loop.now or cut
 
+    @override
     def wiped(self, host: Host) -> None:
         """A disk was emptied or put back. Copies elsewhere may name an earlier holder of an address."""
         self._wiped.add(host.name)

@@ -1,5 +1,7 @@
 """Every start of a peer has a number of its own, greater than all before (safety.md S13, S16)."""
 
+from typing import override
+
 from ringipam.core.durable import Change, PutMeta
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld
@@ -11,6 +13,7 @@ class StartsAreCounted(Checker):
         super().__init__(world)
         self._last: dict[str, int] = {}  # peer → its last start that was durable
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         for change in changes:
             if isinstance(change, PutMeta) and change.key == "boots":

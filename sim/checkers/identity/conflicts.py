@@ -3,6 +3,8 @@
 A mistake (sim/world/doubts.py) excuses conflicts over the addresses that it put in doubt.
 """
 
+from typing import override
+
 from ringipam.core.durable import Change, DropConflict, PutConflict
 from ringipam.core.events import Effect, Event
 from ringipam.core.ring.intervals import Intervals
@@ -12,6 +14,7 @@ from sim.world.host import Host
 
 
 class NobodyIsContested(Checker):
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         ended = Intervals((change.start, change.end) for change in changes if isinstance(change, DropConflict))
         for change in changes:

@@ -3,6 +3,8 @@
 The same holds for a host that waits after its start until all members have said what they know of its history (S12).
 """
 
+from typing import override
+
 from ringipam.core.durable import Change, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Asked, DeadlinePassed, Effect, Event, Received, Send
 from ringipam.core.peer import Peer
@@ -23,6 +25,7 @@ class FencedIssuesNothing(Checker):
         self._heard: dict[str, set[str]] = {}  # host → who has said since its start what it knows of its history
         self._leases: dict[str, set[str]] = {}
 
+    @override
     def restarted(self, host: Host) -> None:
         stored = host.disk.durable
         others = host.settings.dial or any(peer != host.settings.peer for peer in stored.members)
@@ -31,6 +34,7 @@ class FencedIssuesNothing(Checker):
         self._leases[host.name] = set(stored.leases)
         self._heard[host.name] = set()
 
+    @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         if self._held[host.name] != WAITS:
             return
@@ -48,6 +52,7 @@ class FencedIssuesNothing(Checker):
             if heard.union(removed).issuperset(members.others()):  # a removal needs no word from its targets
                 self._held[host.name] = ""
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         held = self._held[host.name]
         if held:
@@ -62,6 +67,7 @@ class FencedIssuesNothing(Checker):
         if type(body) in (Grant, PromiseRemoval) or (isinstance(body, LeaveConfirmed) and body.willing):
             self.fail(f"{host.name} says {body}, although it is fenced: {held}")
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         held, leases = self._held[host.name], self._leases[host.name]
         leases |= restored(changes)

@@ -1,5 +1,7 @@
 """If a fenced host leases an address that another host owns, the owner soon lists it as in doubt."""
 
+from typing import override
+
 from ringipam.core.peer import Peer
 from ringipam.model.address import address_text
 from sim.checkers.base import Checker
@@ -18,6 +20,7 @@ class DoubtfulIsListed(Checker):
         super().__init__(world)
         self._since: dict[tuple[str, str, int], int] = {}  # (holder, owner, address) → when they were linked
 
+    @override
     def healed(self) -> None:
         self._poll()
 

@@ -1,5 +1,7 @@
 """A host whose disk was rolled back or was copied notices it on contact with a host that knows more (S12, S13)."""
 
+from typing import override
+
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld
 from sim.world.doubts import Lapse
@@ -19,6 +21,7 @@ class LostMemoryIsNoticed(Checker):
         self._met: dict[tuple[int, str], int] = {}  # lapse and host → linked since
         self._polling = False
 
+    @override
     def wiped(self, host: Host) -> None:
         """Note which hosts have a later position of this host on disk than the host itself."""
         for number, lapse in enumerate(self.world.doubts.lapses):
@@ -61,6 +64,7 @@ class LostMemoryIsNoticed(Checker):
                         f"{host.name} has met {name}, which knows a later history, and continues to work ({lapse.why})"
                     )
 
+    @override
     def healed(self) -> None:
         if self.world.doubts.copies:
             self.world.loop.after(TWINS_MET_MS, self._look_at_twins)
@@ -72,6 +76,7 @@ class LostMemoryIsNoticed(Checker):
         if same and first.up and second.up and not first.fenced and not second.fenced:
             self.fail(f"{first.name} and {second.name} both run as {first.settings.peer}, and neither has noticed")
 
+    @override
     def settled(self) -> None:
         for number, knowing in self._knowing.items():
             lapse = self.world.doubts.lapses[number]

@@ -1,5 +1,7 @@
 """Every request is answered within its timeout, except over a crash, a pause or a slow disk."""
 
+from typing import override
+
 from ringipam.api.host import LookAround
 from ringipam.core.peer import Peer
 from ringipam.core.timers import SLOW_MS
@@ -32,6 +34,7 @@ class EveryRequestAnswered(Checker):
         self._calm_ms: dict[str, int] = {}
         """When each host was last seen calm while it owed the answer to `LookAround`."""
 
+    @override
     def asked(self, request: Request) -> None:
         verb = request.verb
         if isinstance(verb, LookAround):

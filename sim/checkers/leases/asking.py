@@ -1,5 +1,7 @@
 """No lease is made unless its caller still waits for the answer (safety.md S18)."""
 
+from typing import override
+
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
 from ringipam.api.request import Verb
 from ringipam.core.durable import PutLease
@@ -20,6 +22,7 @@ class EveryLeaseWasAskedFor(Checker):
         self._made: set[str] = set()
         """All leases so far. A host may restore them from a replica."""
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         waiting = self._waiting.setdefault(host.name, {})
         if type(event) is Asked:
@@ -38,6 +41,7 @@ class EveryLeaseWasAskedFor(Checker):
             elif kind is Reply:
                 waiting.pop(effect.request, None)  # type: ignore[union-attr]
 
+    @override
     def crashed(self, host: Host) -> None:
         self._waiting.pop(host.name, None)
 

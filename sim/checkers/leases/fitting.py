@@ -1,5 +1,7 @@
 """Every lease fits its request: id, subnet, span, labels, block, address. Excluded addresses are not allocated."""
 
+from typing import override
+
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased
 from ringipam.model.lease import BLOCK, LASTING, Lease, network
 from sim.checkers.base import Checker, answers
@@ -8,6 +10,7 @@ from sim.world.requests import Request
 
 
 class AnswersFitTheQuestion(Checker):
+    @override
     def answered(self, request: Request) -> None:
         for verb, leased in answers(request):
             lease = leased.lease

@@ -1,5 +1,7 @@
 """Repeated requests for the same id and subnet return the same lease while it is held, even after a crash."""
 
+from typing import override
+
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
@@ -22,17 +24,20 @@ class SameAnswerAgain(Checker):
         super().__init__(world)
         self._told: dict[tuple[str, str, str, str], Lease] = {}  # host, id, subnets and network → lease
 
+    @override
     def asked(self, request: Request) -> None:
         if releases(request.verb):
             for key, lease in list(self._told.items()):
                 if key[0] == request.host and frees(request.verb, lease):
                     del self._told[key]
 
+    @override
     def wiped(self, host: Host) -> None:
         kept = host.disk.durable.leases
         for key in [key for key, lease in self._told.items() if key[0] == host.name and lease.lease not in kept]:
             del self._told[key]
 
+    @override
     def answered(self, request: Request) -> None:
         for verb, lease in ((verb, leased.lease) for verb, leased in containers(request)):
             if isinstance(verb, Allocate) and not self.world.releasing(request.host, lease):
@@ -59,6 +64,7 @@ class OneAllocationEach(Checker):
         self._held: dict[str, dict[Key, str]] = {}  # host → id and subnet → lease
         self._keys: dict[str, Key] = {}  # lease → id and subnet
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if type(change) is PutLease:
@@ -68,11 +74,13 @@ class OneAllocationEach(Checker):
                 if key is not None:
                     self._held[host.name].pop(key, None)
 
+    @override
     def crashed(self, host: Host) -> None:
         self._held[host.name] = {}
         for lease in host.disk.durable.leases.values():
             self._put(host, lease)
 
+    @override
     def wiped(self, host: Host) -> None:
         self.crashed(host)
 

@@ -1,6 +1,6 @@
 """No two users are told the same address at the same time, judged by requests and answers alone."""
 
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.durable import Change, PutRound
@@ -34,12 +34,14 @@ class NobodyWasToldTwice(Checker):
         self._told_ms: dict[str, int] = {}  # lease → when its user was first told
         self._expected: dict[int, list[tuple[int, _Told]]] = {}  # the expected entries of each requested list
 
+    @override
     def wiped(self, host: Host) -> None:
         """The containers of a lost disk run on, and the host cannot release addresses that it no longer knows."""
         for address, told in list(self._told.items()):
             if told.host == host.name and told.lease not in host.disk.durable.leases:
                 self._told[address] = told._replace(host=f"{host.name} before it lost its disk")
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         """A takeover ends the leases of dead hosts, as an operator has confirmed that they are off."""
         for change in changes:
@@ -50,6 +52,7 @@ class NobodyWasToldTwice(Checker):
                     if (former or told.host in gone) and any(address in taken for taken in change.round.taken):
                         del self._told[address]
 
+    @override
     def asked(self, request: Request) -> None:
         verb = request.verb
         if releases(verb):
@@ -75,6 +78,7 @@ class NobodyWasToldTwice(Checker):
         peers = {name: other.settings.peer for name, other in self.world.hosts.items() if name not in twins}
         return {host, *(name for name, peer in peers.items() if peer in known and not known[peer].standing.gone)}
 
+    @override
     def answered(self, request: Request) -> None:
         if self.world.hosts[request.host].stranger:
             return

@@ -1,5 +1,7 @@
 """Addresses that are requested together are leased in one record or not at all, even over crashes."""
 
+from typing import override
+
 from ringipam.api.leases import AllLeased, AllocateAll
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event, Reply
@@ -16,6 +18,7 @@ class NothingIsHalfDone(Checker):
         self._known: dict[str, set[str]] = {}  # host → its current leases and some former ones
         self._new: dict[str, list[frozenset[str]]] = {}  # host → leases made together that may not be durable yet
 
+    @override
     def restarted(self, host: Host) -> None:
         durable = host.disk.durable.leases
         for together in self._new.pop(host.name, ()):
@@ -23,9 +26,11 @@ class NothingIsHalfDone(Checker):
                 self.fail(f"{host.name} came back with a part of the leases {sorted(together)}, made together")
         self._known[host.name] = set(durable)
 
+    @override
     def wiped(self, host: Host) -> None:
         self._new.pop(host.name, None)
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         new = [change.lease for change in changes if type(change) is PutLease]
         if not new:
@@ -54,6 +59,7 @@ class NothingIsHalfDone(Checker):
         asked = self.world.asked_for(host, holder)
         return bool(asked) and all(isinstance(verb, AllocateAll) for verb in asked)
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         waiting = self._new.get(host.name)
         if not waiting:

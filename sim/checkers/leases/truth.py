@@ -8,7 +8,7 @@ The manual says that a time-out of a second or two can be too short then. A long
 """
 
 from itertools import chain
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ringipam.api.host import LookAround, ToSearch
 from ringipam.api.leases import Allocate, AllocateAll
@@ -56,6 +56,7 @@ class NoSpaceIsTrue(Checker):
         self._searched[host] = self._searched_ms(host)
         self._searching.pop(host, None)
 
+    @override
     def asked(self, request: Request) -> None:
         if isinstance(request.verb, LookAround):
             self._end_search(request.host)
@@ -89,6 +90,7 @@ class NoSpaceIsTrue(Checker):
             pieces = [part for piece in pieces if (part := piece.intersect(pool))]
         return any(host.peer.space.pick(*piece) is not None for piece in pieces)
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         if not self._open:
             return
@@ -96,6 +98,7 @@ class NoSpaceIsTrue(Checker):
             if host.name in wanted.free and not self._free(host, wanted.asker, wanted.verb):
                 del wanted.free[host.name]
 
+    @override
     def crashed(self, host: Host) -> None:
         self._end_search(host.name)
         for wanted in chain.from_iterable(self._open.values()):
@@ -103,6 +106,7 @@ class NoSpaceIsTrue(Checker):
         for number in [number for number in self._open if self.world.requests[number].host == host.name]:
             del self._open[number]
 
+    @override
     def answered(self, request: Request) -> None:
         if isinstance(request.answer, ToSearch) and request.answer.search:
             self._searching.setdefault(request.host, self.world.loop.now)

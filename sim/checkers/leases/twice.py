@@ -1,5 +1,7 @@
 """No address ever has two leases in a cluster, and a leased block covers all its addresses."""
 
+from typing import override
+
 from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
 from ringipam.model.lease import BLOCK, Lease
@@ -17,6 +19,7 @@ class NoAddressLeasedTwice(Checker):
         self._of: dict[str, dict[str, Lease]] = {}  # host → number → lease
         self._blocks: dict[tuple[str, str], Lease] = {}  # host and number → a leased block
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         if host.stranger:
             return
@@ -26,9 +29,11 @@ class NoAddressLeasedTwice(Checker):
             elif type(change) is DropLease:
                 self._drop(host.name, change.lease)
 
+    @override
     def crashed(self, host: Host) -> None:
         self._reload(host)
 
+    @override
     def restarted(self, host: Host) -> None:
         self._reload(host)
 

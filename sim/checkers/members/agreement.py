@@ -1,5 +1,7 @@
 """Only one ring is ever formed, however many hosts start at once (safety.md S5)."""
 
+from typing import override
+
 from ringipam.core.durable import Change, PutMeta
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld
@@ -13,10 +15,12 @@ class OneRingIsFormed(Checker):
         super().__init__(world)
         self._first = ("", "")  # the cluster and the first host that had it
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if any(isinstance(change, PutMeta) and change.key == "cluster" for change in changes):
             self._look(host)
 
+    @override
     def crashed(self, host: Host) -> None:
         self._look(host)
 

@@ -1,9 +1,12 @@
 """Once faults have ended: one ring everywhere, in normal form, and a member that can issue for every address."""
 
+from typing import override
+
 from sim.checkers.base import Checker
 
 
 class Convergence(Checker):
+    @override
     def finished(self) -> None:
         world = self.world
         if not world.converged:

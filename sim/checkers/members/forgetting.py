@@ -1,5 +1,7 @@
 """Hosts forget only deleted documents, and a forgotten document does not come back (safety.md S48)."""
 
+from typing import override
+
 from ringipam.core import keys
 from ringipam.core.durable import BeginAnew, Change, PutDocument
 from ringipam.core.members.kinds import FORGOTTEN
@@ -22,10 +24,12 @@ class OnlyDeletedIsForgotten(Checker):
         self._dropped: dict[str, set[DocumentVersion]] = {}
         """Host → the versions with a content that it had, and has no longer."""
 
+    @override
     def wiped(self, host: Host) -> None:
         self._stored[host.name] = dict(host.disk.durable.documents)
         self._dropped[host.name] = set()
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         for change in changes:
             if type(change) is BeginAnew:
@@ -34,6 +38,7 @@ class OnlyDeletedIsForgotten(Checker):
             elif type(change) is PutDocument and change.name.startswith(FORGOTTEN):
                 self._follow(host, change.name, change.versions)
 
+    @override
     def settled(self) -> None:
         """A newcomer can get a forgotten version from a late message. It must not keep it."""
         for host in self.world.members():

@@ -5,6 +5,7 @@ measurement). Before that, hosts need time to notice dead connections and to dia
 """
 
 from math import ceil, log
+from typing import override
 
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld
@@ -34,6 +35,7 @@ class ConvergesInTime(Checker):
         # In a sparse mesh news needs several hops.
         return noticed + ceil((log(hosts, 3) + log(log(hosts)) + 3) * round_ms) * max(1, self.world.diameter)
 
+    @override
     def healed(self) -> None:
         self._since = self.world.loop.now
         self._look()

@@ -5,6 +5,7 @@ Anti-entropy would take longer.
 """
 
 from math import ceil, log
+from typing import override
 
 from ringipam.core.durable import Change, PutTokens
 from ringipam.core.events import Effect, Event
@@ -28,15 +29,19 @@ class NewsTravelsFast(Checker):
         self._since = world.loop.now
         """When the last host started or stopped, or faults ended, as links must be up first."""
 
+    @override
     def restarted(self, host: Host) -> None:
         self._since = self.world.loop.now
 
+    @override
     def crashed(self, host: Host) -> None:
         self._since = self.world.loop.now
 
+    @override
     def healed(self) -> None:
         self._since = self.world.loop.now
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         world = self.world
         struck = not world.healing and any(mark.startswith("fault ") for mark in world.marks)

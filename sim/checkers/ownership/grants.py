@@ -1,5 +1,7 @@
 """A request for space is granted at most once, over repetitions and crashes (safety.md S16)."""
 
+from typing import override
+
 from ringipam.core.durable import Change, PutAnswered
 from ringipam.core.events import Effect, Event, Received, Send
 from ringipam.core.wire.links import Envelope, Hello
@@ -23,10 +25,12 @@ class SpaceIsGrantedOnce(Checker):
         ] = []  # of the last step, which may have granted an earlier number first
         self._greeted: dict[int, str] = {}  # link → the peer that greeted over it
 
+    @override
     def restarted(self, host: Host) -> None:
         self._answered[host.name] = dict(host.disk.durable.answered)
         self._denied = [denied for denied in self._denied if denied[0] != host.name]
 
+    @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         if type(event) is Received and type(event.message) is Hello:
             self._greeted[event.link] = event.message.peer
@@ -40,6 +44,7 @@ class SpaceIsGrantedOnce(Checker):
                 if asker and envelope.origin in ("", host.settings.peer):
                     self._denied.append((host.name, asker, denied.number))
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         recorded: dict[str, int] = {}
         for change in changes:

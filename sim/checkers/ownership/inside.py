@@ -4,6 +4,8 @@ In doubt are leases of a fenced host, leases under a recorded conflict, and leas
 until it possesses their addresses again.
 """
 
+from typing import override
+
 from ringipam.core.durable import BeginAnew, Change, DropConflict, PutConflict, PutLease, PutMeta, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.model.lease import BLOCK, Lease
@@ -21,6 +23,7 @@ class LeasesInsidePossession(Checker):
         self._fenced: dict[str, bool] = {}
         self._conflicts: dict[str, dict[tuple[int, int], None]] = {}
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         if host.name in self._begins_anew:
             return
@@ -46,10 +49,12 @@ class LeasesInsidePossession(Checker):
             if type(change) is PutLease:
                 self._look(host, change.lease)
 
+    @override
     def wiped(self, host: Host) -> None:
         """Leases that reappear with an old disk may lie in ranges that were granted away since."""
         self._carried[host.name] = set(host.disk.durable.leases)
 
+    @override
     def restarted(self, host: Host) -> None:
         self._begins_anew.discard(host.name)
         # A host that starts for the first time has leases only if it runs from a copy of another's disk.

@@ -1,6 +1,7 @@
 """No address is lost: every address that a host possesses is leased, free or resting."""
 
 from collections.abc import Iterator
+from typing import override
 
 from ringipam.model.address import Range, address_text
 from sim.checkers.base import Checker
@@ -8,6 +9,7 @@ from sim.world.host import Host
 
 
 class NothingLeaks(Checker):
+    @override
     def finished(self) -> None:
         for host in self.world.members():
             if host.peer is None:

@@ -7,6 +7,7 @@ records. The checker compares all these states, which amounts to a trial crash a
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator
+from typing import override
 
 from ringipam.core.durable import BeginAnew, Change, DropConflict, PutConflict, PutMeta, PutTokens, Stored, Suspensions
 from ringipam.core.events import Effect, Event
@@ -83,6 +84,7 @@ class NoAddressPossessedTwice(Checker):
         self._asked: dict[str, int] = {}
         self._done: dict[str, int] = {}
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         name = host.name
         self._asked[name] += len(changes)
@@ -98,11 +100,13 @@ class NoAddressPossessedTwice(Checker):
         if future != self._memory[name]:
             self._compare(name, _gained(future, before), f" if {name} restarts")
 
+    @override
     def restarted(self, host: Host) -> None:
         assert host.peer is not None
         self._reload(host)
         self._became(host, self._memory, (host.peer.cluster, host.peer.possessed()), "")
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         name = host.name
         self._done[name] += len(changes)
@@ -110,6 +114,7 @@ class NoAddressPossessedTwice(Checker):
         while futures and futures[0][0] <= self._done[name]:
             self._disk[name] = futures.popleft()[1]
 
+    @override
     def crashed(self, host: Host) -> None:
         self._memory.pop(host.name, None)
         self._reload(host)
@@ -154,6 +159,7 @@ class NoAddressPossessedTwice(Checker):
             first, last = (address_text(a) for a in (shared.start, shared.end - 1))
             self.fail(f"{name} and {other} both possess {first} to {last}{also or when}")
 
+    @override
     def settled(self) -> None:
         """No address is in doubt any more, so none may be possessed twice, whatever the mistake was."""
         for name, possession in self._memory.items():
@@ -166,6 +172,7 @@ class NoAddressPossessedTwiceAmongMany(NoAddressPossessedTwice):
     Other records cannot change what the host possesses.
     """
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         if self._concern(host, changes):
             super().changed(host, event, effects, changes)

@@ -1,5 +1,7 @@
 """A donor grants its last address only for a waiting request, never ahead of need (safety.md S17)."""
 
+from typing import override
+
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event, Received, Send
 from ringipam.core.wire.links import Envelope
@@ -9,6 +11,7 @@ from sim.world.host import Host
 
 
 class PrefetchLeavesSome(Checker):
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         if not isinstance(event, Received) or not isinstance(event.message, Envelope):
             return

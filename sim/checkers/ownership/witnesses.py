@@ -1,5 +1,7 @@
 """No peer is granted space that only the donor knows, as a removal of the donor would miss it (S4)."""
 
+from typing import override
+
 from ringipam.core.durable import Change, PutMember, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.core.wire.claims import Claim
@@ -15,15 +17,18 @@ class NewcomersAreVouchedFor(Checker):
         super().__init__(world)
         self._held: dict[str, dict[str, None]] = {}  # peer → the peers that have held it durably
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         for change in changes:
             if isinstance(change, PutMember):
                 self._held.setdefault(change.peer, {})[host.settings.peer] = None
 
+    @override
     def restarted(self, host: Host) -> None:
         for peer in host.disk.durable.members:
             self._held.setdefault(peer, {})[host.settings.peer] = None
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         me = host.settings.peer
         for change in changes:

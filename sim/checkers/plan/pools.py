@@ -1,5 +1,7 @@
 """A host issues nothing that the address plan forbids, as far as the host knows it."""
 
+from typing import override
+
 from ringipam.core.durable import Change, PutLease, PutRegistration
 from ringipam.core.events import Effect, Event
 from ringipam.model.lease import LASTING, Lease
@@ -14,6 +16,7 @@ class PoolsAreRespected(Checker):
         super().__init__(world)
         self._known: set[str] = set()
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             lease = change.lease if isinstance(change, PutLease) else None

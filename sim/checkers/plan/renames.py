@@ -1,5 +1,7 @@
 """A host that knows the pool of devices never has a plan without it, although operators rename that pool (S40)."""
 
+from typing import override
+
 from ringipam.core.durable import Change, PutDocument
 from ringipam.core.events import Effect, Event
 from sim.checkers.base import Checker
@@ -18,14 +20,17 @@ class RenamedPoolStaysClosed(Checker):
         self._knowing: dict[str, str] = {}
         """Host → the peer that has stored the pool there."""
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         if self._knowing.get(host.name) == host.settings.peer and _changes_plan(changes) and not _has_pool(host):
             self.fail(f"{host.name} has a part of a plan, by which it issues the addresses of devices")
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if _changes_plan(changes) and _has_pool(host):
             self._knowing[host.name] = host.settings.peer
 
+    @override
     def wiped(self, host: Host) -> None:
         self._knowing.pop(host.name, None)
 

@@ -1,6 +1,8 @@
 """Joins of rings are commutative, associative and idempotent, and never go back (docs/design/ownership.md, "The
 ring")."""
 
+from typing import override
+
 from ringipam.core.durable import Change, PutTokens
 from ringipam.core.events import Effect, Event
 from ringipam.core.ring.ring import Ring
@@ -18,6 +20,7 @@ class RingsJoinInAnyOrder(Checker):
         self._changes = 0
         self._last: dict[str, Ring] = {}
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if type(change) is PutTokens:
@@ -25,6 +28,7 @@ class RingsJoinInAnyOrder(Checker):
                 if self._changes % EVERY == 0:
                     self._look(host)
 
+    @override
     def crashed(self, host: Host) -> None:
         self._last.pop(host.name, None)
 

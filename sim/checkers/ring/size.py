@@ -1,6 +1,7 @@
 """After a quiet time the ring is small: the number of tokens depends on hosts and leases only."""
 
 from itertools import pairwise
+from typing import override
 
 from ringipam.core.ownership.donor import BORDER_SIZE_MAX, RESERVE
 from ringipam.core.peer import Peer
@@ -17,6 +18,7 @@ FIXED_TOKENS_MAX = 2
 
 
 class RingStaysSmall(Checker):
+    @override
     def finished(self) -> None:
         ranges = self.world.ranges
         if not self.world.rested or any(cidr.size < ROOMY for cidr in ranges):

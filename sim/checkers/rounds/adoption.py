@@ -4,6 +4,8 @@ It is watched from the takeover until somebody asks for its release, or its hold
 replica counts with what it had at its host's promise. Hosts of an earlier release adopt nothing, and send nothing.
 """
 
+from typing import override
+
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Release
 from ringipam.core.durable import Change, PutLease, PutPledge, PutRegistration, PutRound
@@ -24,6 +26,7 @@ class AdoptedClaimsStay(Checker):
         """Coordinator and epoch of a round → the numbers of the leases that members had when they promised it."""
         self._is_forced = False
 
+    @override
     def asked(self, request: Request) -> None:
         verb = request.verb
         self._is_forced |= isinstance(verb, RemovePeers) and verb.force
@@ -34,6 +37,7 @@ class AdoptedClaimsStay(Checker):
                 if is_reached and frees(verb, lease):
                     del self._watched[number]
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if type(change) is PutPledge:
@@ -56,6 +60,7 @@ class AdoptedClaimsStay(Checker):
             if (new.id, new.span) == (lease.id, lease.span) and not new.adopted_from:
                 del self._watched[number]
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         for change in changes:
             if type(change) is PutRound and change.round.done and change.round.targets:
@@ -82,6 +87,7 @@ class AdoptedClaimsStay(Checker):
             for lease in coordinator.peer.leases.values():
                 self._note_lease(lease)
 
+    @override
     def answered(self, request: Request) -> None:
         host = self.world.hosts[request.host]
         if host.stranger:
@@ -91,6 +97,7 @@ class AdoptedClaimsStay(Checker):
                 if new.span.intersect(lease.span) and not _agree(new, lease, host) and not self._is_excused(lease):
                     self.fail(f"{host.name} gave {new.address} to {new.id}, and {lease.id} of a removed host has it")
 
+    @override
     def finished(self) -> None:
         disks = [host.disk.durable for host in self.world.hosts.values()]
         for number, lease in self._watched.items():

@@ -1,5 +1,7 @@
 """All members know the same ranges in the end, and issue addresses of a new one only when two hosts know it."""
 
+from typing import override
+
 from ringipam.api.cluster import AddRange
 from ringipam.core.durable import Change, PutLease, PutRange
 from ringipam.core.events import Effect, Event
@@ -19,6 +21,7 @@ class RangesAreAgreedOn(Checker):
         self._known: dict[Cidr, str] = {}  # range → the first host that had it
         self._confirmed: dict[Cidr, str] = {}  # range → the peer that reported it as added
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         if host.stranger:
             return
@@ -30,6 +33,7 @@ class RangesAreAgreedOn(Checker):
                         self.fail(f"{host.name} manages {new}, and {first} manages {other}")
                 self._known[new] = host.name
 
+    @override
     def answered(self, request: Request) -> None:
         if not isinstance(request.verb, AddRange):
             return
@@ -42,6 +46,7 @@ class RangesAreAgreedOn(Checker):
         elif isinstance(request.answer, RequestTimeoutError) and new in has:
             self.fail(f"{host.name} manages {new}, and said: {request.answer}")
 
+    @override
     def settled(self) -> None:
         members = self.world.members()
         peers = {host.settings.peer for host in members}
@@ -61,6 +66,7 @@ def _ranges(host: Host) -> list[Cidr]:
 class NewRangesAreKnownToTwo(Checker):
     """At the first lease in an added range, a second member has it on disk, if there is one."""
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if type(change) is PutLease and not host.stranger and not change.lease.ticket:  # or it is by routes

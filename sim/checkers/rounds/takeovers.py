@@ -1,5 +1,7 @@
 """Takeovers are written only in rounds that every member has promised, and members keep promises (S1, S8 to S11)."""
 
+from typing import override
+
 from ringipam.api.cluster import RemovePeers
 from ringipam.core.durable import Change, DropPledge, DropRound, PutMember, PutMeta, PutPledge, PutRound
 from ringipam.core.events import Effect, Event, Send
@@ -26,20 +28,24 @@ class TakeoversWerePromised(Checker):
         self._open: dict[str, dict[int, None]] = {}  # coordinator → its rounds
         self._forced: dict[str, set[frozenset[str]]] = {}  # host → the targets of its forced removals
 
+    @override
     def asked(self, request: Request) -> None:
         if isinstance(request.verb, RemovePeers) and request.verb.force:
             self._forced.setdefault(request.host, set()).add(frozenset(request.verb.peers))
 
+    @override
     def restarted(self, host: Host) -> None:
         self._open[host.name] = dict.fromkeys(host.disk.durable.rounds)
         # A commit can be on the disk although the host crashed before it learned that.
         self._promised |= {(host.settings.peer, to, pledge.epoch) for to, pledge in host.disk.durable.pledges.items()}
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         for change in changes:
             if isinstance(change, PutPledge):
                 self._promised.add((host.settings.peer, change.coordinator, change.pledge.epoch))
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         open_ = self._open[host.name]
         for change in changes:
@@ -75,6 +81,7 @@ class OnlyTheSilentAreRemoved(Checker):
         self._heard: dict[tuple[str, str], int] = {}  # member and target → linked since
         self._forced: set[str] = set()
 
+    @override
     def asked(self, request: Request) -> None:
         verb = request.verb
         if not isinstance(verb, RemovePeers):
@@ -86,6 +93,7 @@ class OnlyTheSilentAreRemoved(Checker):
             self.world.loop.after(POLL_MS, self._poll)
         self._watched.update(dict.fromkeys(alive))
 
+    @override
     def answered(self, request: Request) -> None:
         verb = request.verb
         if isinstance(verb, RemovePeers) and not (verb.off or verb.dry_run) and isinstance(request.answer, dict):
@@ -101,6 +109,7 @@ class OnlyTheSilentAreRemoved(Checker):
         }
         self._heard = linked
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if (
@@ -125,11 +134,13 @@ class PromisesAreKept(Checker):
         self._pledges: dict[str, dict[str, tuple[str, ...]]] = {}  # host → coordinator → targets
         self._standing: dict[str, dict[str, Standing]] = {}
 
+    @override
     def restarted(self, host: Host) -> None:
         stored = host.disk.durable
         self._pledges[host.name] = {peer: pledge.targets for peer, pledge in stored.pledges.items()}
         self._standing[host.name] = {peer: member.standing for peer, member in stored.members.items()}
 
+    @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         """Check grants against the promises and members from before this step."""
         for effect in effects:
@@ -145,6 +156,7 @@ class PromisesAreKept(Checker):
         if barred or self._standing[host.name].get(owner, Standing.MEMBER) is not Standing.MEMBER:
             self.fail(f"{host.name} grants {address_text(start)} to {owner}, which is leaving or being removed")
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         pledges, standing = self._pledges[host.name], self._standing[host.name]
         for change in changes:
@@ -167,12 +179,14 @@ class EpochsAndStandingsGoOn(Checker):
         self._epoch: dict[str, int] = {}  # peer → the highest epoch on its disk
         self._standing: dict[tuple[str, str], Standing] = {}  # (observer, peer) → standing
 
+    @override
     def wiped(self, host: Host) -> None:
         peer = host.settings.peer
         self._epoch.pop(peer, None)
         for key in [key for key in self._standing if key[0] == peer]:
             del self._standing[key]
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         me = host.settings.peer
         if host.name in self.world.doubts.copies:
@@ -189,6 +203,7 @@ class EpochsAndStandingsGoOn(Checker):
                 case _:
                     pass
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         me = host.settings.peer
         for change in changes:
@@ -204,6 +219,7 @@ class EpochsAndStandingsGoOn(Checker):
 class NothingStaysSuspended(Checker):
     """Once all removals are over, no member is bound and no range is suspended."""
 
+    @override
     def settled(self) -> None:
         for host in self.world.members():
             stored = host.disk.durable

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from functools import partial
+from typing import override
 
 from ringipam.api.leases import Allocate, Leased, LeaseList, Leases
 from ringipam.api.moves import AnswerQuestion, PlaceGuest, Question, Questions, TakeQuestions
@@ -57,9 +58,11 @@ class NoGuestOnTwoHosts(Checker):
 
         self.world.loop.after(1, look)
 
+    @override
     def rebooted(self, host: Host) -> None:
         self._end_guests(host)
 
+    @override
     def restarted(self, host: Host) -> None:
         self._asked.pop(host.name, None)
         self._switch_off_if_removed(host, is_down=True)
@@ -75,6 +78,7 @@ class NoGuestOnTwoHosts(Checker):
         for hosts in self.links.values():
             hosts.discard(host.name)
 
+    @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         moves = getattr(host.peer, "moves", None)  # the release before has none
         if moves is None:

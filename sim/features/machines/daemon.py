@@ -1,6 +1,6 @@
 """Machines that get their addresses from DHCP servers on simulated hosts, with faults of their own (S30)."""
 
-from typing import Any
+from typing import Any, override
 
 from ringipam.api.cluster import Apply, Prime, RemovePeers
 from ringipam.api.leases import Leased
@@ -58,6 +58,7 @@ class Servers(Checker):
             self._lives[name] = host.life
             self.world.ask(name, ServeDhcp(self.networks[name], 0))
 
+    @override
     def answered(self, request: Request) -> None:
         answer: Any = request.answer
         if isinstance(request.verb, ServeDhcp) and isinstance(answer, DhcpChanges):

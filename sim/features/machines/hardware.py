@@ -7,6 +7,7 @@ time, and would take what it is offered too.
 """
 
 from collections.abc import Callable, Mapping
+from typing import override
 
 from ringipam.api.leases import Leased, Release
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
@@ -39,11 +40,13 @@ class RunningHardwareKeepsItsAddress(Checker):
         """Host and MAC address → the last `machine add` that has succeeded."""
         world.watch(self)
 
+    @override
     def asked(self, request: Request) -> None:
         if isinstance(request.verb, PutMachine | RemoveMachine | Release):
             self._changes.append(request)
             self._running = {mac: addresses for mac, addresses in self._running.items() if not _stops(request, mac)}
 
+    @override
     def answered(self, request: Request) -> None:
         verb, answer = request.verb, request.answer
         if isinstance(verb, PutMachine) and answer is None:

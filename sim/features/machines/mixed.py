@@ -1,6 +1,7 @@
 """Machines in runs with all features: two DHCP servers, and operators who add and remove machines."""
 
 from collections.abc import Iterator
+from typing import override
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Leased
@@ -44,11 +45,13 @@ class DhcpServers(Servers):
         uses.promises.append(self._promised)
         self.hardware.is_excused = self._may_go_back
 
+    @override
     def asked(self, request: Request) -> None:
         if isinstance(request.verb, Apply) and self._pool is not None:
             pool = request.verb.plan.pool.get(POOL)
             self._pool = self._pool.intersect(pool.subnet.range) if pool is not None else None
 
+    @override
     def rebooted(self, host: Host) -> None:
         self.offers.get(host.name, {}).clear()
 
@@ -73,9 +76,11 @@ class DhcpServers(Servers):
             for lapse in self.uses.lapses
         )
 
+    @override
     def told(self, answer: Leased) -> None:
         """While plans change, a server can have stopped to serve the pool."""
 
+    @override
     def is_restarted(self, name: str) -> bool:
         """Somebody restarts a server, as one of its machines has the address of a container."""
         if name in self._restarted:
@@ -101,6 +106,7 @@ class DhcpServers(Servers):
                 if knows and member is not None and not member.standing.gone:
                     yield use
 
+    @override
     def offered(self, name: str, new: dict[int, str]) -> None:
         for address, mac in new.items():
             known = self._restarted.get(name)

@@ -1,6 +1,7 @@
 """Technicians who keep replacing hardware, and scripts that repeat their commands on the hosts that know least."""
 
 from collections.abc import Iterable
+from typing import override
 
 from ringipam.core.durable import Change, PutDocument, PutRegistration
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
@@ -76,6 +77,7 @@ class Technicians(Checker):
             note = f"checked at {self.world.elapsed_ms}" if self._rng.chance(300) else None
             in_turn(self.world, host, PutMachine(machine_with(mac), mac, note), address)
 
+    @override
     def answered(self, request: Request) -> None:
         verb = request.verb
         if isinstance(verb, PutMachine) and request.answer is None and verb.mac in {*self._macs.values()} - self._added:
@@ -84,6 +86,7 @@ class Technicians(Checker):
                 if host.up and any(_lags(host, verb.mac)):
                     self.world.loop.after(self._rng.below(PAUSE_MS), self._repeat, host.name, verb.mac)
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         """The worst moment: a host has heard of new hardware from the lease or from the machine, and not from both."""
         if any(isinstance(change, PutRegistration | PutDocument) for change in changes):
@@ -92,6 +95,7 @@ class Technicians(Checker):
                     self._hurried.add((host.name, mac))
                     self.world.loop.after(0, self._repeat, host.name, mac)
 
+    @override
     def restarted(self, host: Host) -> None:
         for mac in self._macs.values():
             if any(_lags(host, mac)):

@@ -6,7 +6,7 @@ All other runs draw nothing here. The patterns overlap on purpose, and operators
 import re
 from functools import partial
 from string import digits
-from typing import Any
+from typing import Any, override
 
 from msgspec import json
 from msgspec.structs import replace
@@ -74,6 +74,7 @@ class NoNameIsHeldTwice(Checker):
             self.fail(f"{new['name']} is held by {_holder(new)}, and by {_holder(old)}")
         self._told[new["name"]] = new
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         documents = [change for change in changes if type(change) is PutDocument and change.name.startswith(KIND)]
         for document in documents:

@@ -4,6 +4,7 @@ No packet is simulated. A host's filter is what its disk says: the networks, and
 """
 
 from dataclasses import dataclass
+from typing import override
 
 from msgspec import json
 
@@ -40,6 +41,7 @@ class NewNetworksAreApart(Checker):
         super().__init__(world)
         self._made: dict[str, _Made] = {}
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         for change in changes:
             if type(change) is PutDocument and change.name.startswith(TABLE):
@@ -94,6 +96,7 @@ class NewNetworksAreApart(Checker):
                     if other.settings.peer not in notes:
                         self.fail(f"{host.name} lets {other.name} into the network {name}, which {other.name} lacks")
 
+    @override
     def finished(self) -> None:
         for host in self.world.members():
             for name in (name for name in host.disk.durable.documents if name.startswith(UNAWARE)):

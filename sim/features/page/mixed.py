@@ -1,6 +1,6 @@
 """Open pages in runs with all features. Their questions must be answered, and disturb nothing."""
 
-from typing import Any
+from typing import Any, override
 
 from ringipam.api.request import Verb
 from ringipam.errors import RingIpamError
@@ -33,6 +33,7 @@ class TheMapAddsUp(Checker):
             self.world.ask(self._rng.pick(sorted(self.world.hosts)), self._rng.pick(verbs))
             self.world.loop.after(LOOK_MS, self._look)
 
+    @override
     def answered(self, request: Request) -> None:
         if not isinstance(request.verb, ShowMap) or isinstance(request.answer, RingIpamError):
             return

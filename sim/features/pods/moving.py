@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from functools import partial
+from typing import override
 
 from msgspec import Struct, json
 
@@ -50,6 +51,7 @@ class MovingPods(Checker):
         for name in NAMES:
             world.act_after(begin_ms + self._rng.below(2_000), self._start, name)
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for change in changes:
             if not isinstance(change, PutLease) or change.lease.lease in self._known:

@@ -1,5 +1,7 @@
 """Operators who add a range in strict runs, and then drain and restore ranges, also during partitions and crashes."""
 
+from typing import override
+
 from ringipam.api.leases import Allocate
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event
@@ -27,6 +29,7 @@ class DrainingRangeIsSpared(Checker):
         super().__init__(world)
         self._known: set[str] = set()
 
+    @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         for lease in (change.lease for change in changes if isinstance(change, PutLease)):
             is_new = lease.lease not in self._known and not restores(changes)

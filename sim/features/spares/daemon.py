@@ -1,7 +1,7 @@
 """Spare addresses on simulated hosts, with a simulated kernel and network, and faults of their own."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, override
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import Allocate
@@ -87,6 +87,7 @@ class Interfaces(Checker):
         used = frozenset(self.used[name]) if self._looked.get(name) == host.life else None
         world.ask(name, KeepSpares(frozenset(self.on[name]), confirmed, used, foreign))
 
+    @override
     def answered(self, request: Request) -> None:
         answer: Any = request.answer
         if not isinstance(request.verb, KeepSpares):
@@ -126,6 +127,7 @@ class Interfaces(Checker):
             if address in self.strangers:
                 self.fail(f"{address_text(address)} is on {name}, although a stranger uses it")
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         """Follow the state of each lease. One commit can contain several steps."""
         for change in changes:

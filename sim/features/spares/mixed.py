@@ -1,6 +1,7 @@
 """Spare addresses in runs with all features: their kernels, and services that begin and end."""
 
 from collections.abc import Iterator, Sequence
+from typing import override
 
 from ringipam.api.cluster import Leave
 from ringipam.core.durable import Change
@@ -26,6 +27,7 @@ class SpareKernels(Interfaces):
         uses.stoppers.append(self.stop)
         uses.on_interfaces = self.on
 
+    @override
     def lease(self, name: str, wanted: Sequence[tuple[str, str, int]]) -> None:
         """Ask for one address after the other, as the daemon does."""
         waits = any(self.world.wanted(name, holder) for holder, *_ in wanted)
@@ -33,17 +35,21 @@ class SpareKernels(Interfaces):
             self._lease_ms[name] = self.world.loop.now + LEASE_MS
             super().lease(name, wanted[:1])
 
+    @override
     def lost(self, name: str, addresses: set[int]) -> None:
         """The services keep them until an operator ends that."""
 
+    @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
         """A lost disk, too, changes the states."""
 
+    @override
     def asked(self, request: Request) -> None:
         """Services end before their host leaves."""
         if isinstance(request.verb, Leave):
             self.used[request.host].clear()
 
+    @override
     def rebooted(self, host: Host) -> None:
         if host.name in self.on:
             self.on[host.name].clear()
@@ -53,6 +59,7 @@ class SpareKernels(Interfaces):
         """An operator stops services on addresses that the host does not list."""
         self.used[name] &= {at for holder, at in listed if holder.startswith(SPARE)}
 
+    @override
     def configured(self, name: str, addresses: set[int]) -> None:
         for address in addresses:
             self.world.mark("a spare address is configured")

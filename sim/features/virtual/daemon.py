@@ -11,7 +11,7 @@ import sys
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import Allocate
@@ -88,6 +88,7 @@ class Kernels(Checker):
             partly = dict.fromkeys(found, "a part is missing") if len(present) % 2 else {}
             world.ask(name, KeepGroups(present, tuple(group for group in found if group not in partly), partly))
 
+    @override
     def answered(self, request: Request) -> None:
         if isinstance(request.verb, KeepGroups):
             answer: Any = request.answer

@@ -1,7 +1,7 @@
 """Virtual addresses in runs with all features: their kernels, and what operators do to groups."""
 
 from collections.abc import Iterator
-from typing import Any, Literal
+from typing import Any, Literal, override
 
 from ringipam.api.leases import ClaimAddress
 from ringipam.core.holders.kinds import virtual
@@ -36,6 +36,7 @@ class GroupKernels(Kernels):
         uses.sources.append(self.users)
         uses.shares["group"] = self._is_shared
 
+    @override
     def answered(self, request: Request) -> None:
         super().answered(request)
         answer: Any = request.answer
@@ -46,6 +47,7 @@ class GroupKernels(Kernels):
             self._lease_ms[request.host] = now + LEASE_MS
             self.world.loop.after(1, self._lease, request.host, answer.unleased)
 
+    @override
     def rebooted(self, host: Host) -> None:
         self.until.get(host.name, {}).clear()
 
@@ -54,6 +56,7 @@ class GroupKernels(Kernels):
             if not self.world.wanted(host, holder):
                 self.world.ask(host, ClaimAddress(holder, address, prefix_len, 10_000))
 
+    @override
     def configured(self, name: str, address: int, *, is_new: bool) -> None:
         if is_new:
             self.world.mark("a group has an address")

@@ -17,6 +17,7 @@ never chosen.
 
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
+from typing import override
 
 from ringipam.api.leases import Allocate, FormerAddress, Source
 from ringipam.core.holders.obstacles import Obstacles
@@ -66,11 +67,13 @@ class AddressItem(Item, kw_only=True):
         self.free_until_ms = None
         self.ring_changes = -1
 
+    @override
     def start_over(self) -> None:
         self.source_index = 0
         if self.rests is Rests.AWAITED:
             self.rests = Rests.SKIPPED
 
+    @override
     def wanted_text(self) -> str:
         return str(self.sources.current[self.source_index].subnet)
 

@@ -13,6 +13,8 @@ A block comes from one owner. Free addresses of several hosts are not put togeth
 Blocks never overlap, and no block is chosen that covers this host's `--subnet` (safety.md S33).
 """
 
+from typing import override
+
 from ringipam.api.leases import AllocateBlock
 from ringipam.core.holders.silence import about_absent_owner
 from ringipam.core.leases.finding.common import BaseFinder
@@ -33,6 +35,7 @@ class BlockItem(Item):
     last_resorts: list[tuple[Range, int]] | None = None
     """Where to ask for any block, and its size, the last range first. None until no candidate is left."""
 
+    @override
     def start_over(self) -> None:
         self.candidates = None
         self.last_resorts = None

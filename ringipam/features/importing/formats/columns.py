@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import override
 
 from ringipam.errors import RequestError
 from ringipam.features.importing.formats import cells as kind
@@ -68,6 +69,7 @@ class Columns:
         titles = self.table.titles
         return titles[at] if at < len(titles) and titles[at] and titles.count(titles[at]) == 1 else letter_of(at)
 
+    @override
     def __str__(self) -> str:
         used = ((role, columns) for role, columns in self.roles.items() if columns and role in TAKEN)
         joint = {"name": " or "}
