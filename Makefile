@@ -74,9 +74,9 @@ constraints: | $(VENV)/bin/pip       ## write .ci/constraints.txt from pyproject
 
 # Three workers a core, as many tests mostly wait.
 PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --durations=20
-SELECT := not long
+SELECT := not long or sample
 
-test: lint       ## run the checks and the tests, apart from those of tests/long.toml
+test: lint       ## run the checks and the tests, apart from those that are marked `long`
 	$(PYTEST) -m '$(SELECT)'
 
 test-long: env   ## run the long tests, and with all seeds and kills those that `make test` shortens

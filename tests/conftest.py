@@ -2,8 +2,8 @@
 
 import gc
 import os
+import re
 import shutil
-import tomllib
 from collections import Counter
 from collections.abc import Generator
 from contextlib import nullcontext
@@ -14,6 +14,7 @@ from hypothesis import HealthCheck, settings
 
 from ringipam.features import FEATURES
 
+pytest_plugins = ["costs"]
 pytest.register_assert_rewrite("support")
 
 settings.register_profile("suite", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
@@ -23,8 +24,9 @@ settings.load_profile("suite")
 # Most of the time goes into simulations, which leave little for the collector.
 gc.set_threshold(100_000, 20, 20)
 
-LONG = tomllib.loads((Path(__file__).parent / "long.toml").read_text())
-BEYOND_CI = tomllib.loads((Path(__file__).parent / "beyond_ci.toml").read_text())
+SHORT_TESTS = "not long or sample"
+"""What `make test` selects."""
+LONG_FILE = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.(long|beyond_ci)\b", re.MULTILINE)
 NO_SKIPS = bool(os.environ.get("RINGIPAM_NO_SKIPS"))
 
 
@@ -38,9 +40,10 @@ def _without_the_network_of_this_machine() -> Generator[None]:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Each worker of `make test` would import the files whose tests are all long."""
-    name = collection_path.as_posix().removeprefix(f"{Path(__file__).parent}/")
-    is_long = any("" in tables.get(name, {}) and "but" not in tables[name] for tables in (LONG, BEYOND_CI))
-    return True if is_long and config.getoption("markexpr") == "not long" else None
+    if config.getoption("markexpr") != SHORT_TESTS or not collection_path.match("test_*.py"):
+        return None
+    text = collection_path.read_text()
+    return True if LONG_FILE.search(text) and "pytest.mark.sample" not in text else None
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` looks at the markers
@@ -53,9 +56,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         config.hook.pytest_deselected(items=without)
         items[:] = [item for item in items if not _lacks_a_feature(item)]
     for item in items:
-        if _is_listed(item, BEYOND_CI):
-            item.add_marker("beyond_ci")
-        if _is_listed(item, BEYOND_CI) or _is_listed(item, LONG):
+        if item.get_closest_marker("beyond_ci"):
             item.add_marker("long")
     slow = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: item.path not in slow)
@@ -63,13 +64,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if item.get_closest_marker("root") and missing:
             item.add_marker(pytest.mark.skip(reason=f"needs {missing}"))
-
-
-def _is_listed(item: pytest.Item, tables: dict[str, dict[str, str]]) -> bool:
-    file = item.nodeid.partition("::")[0].removeprefix("tests/")
-    rows = tables.get(file, {})
-    name = item.name.removeprefix("test_")
-    return name.startswith(tuple(rows)) and not ("but" in rows and name.startswith(rows["but"]))
 
 
 def _lacks_a_feature(item: pytest.Item) -> bool:

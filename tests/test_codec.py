@@ -128,6 +128,7 @@ SMALL = Envelope(RING_ID, Ping(7))
 # ── round trips ───────────────────────────────────────────────────────────────────────────────────
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("kind", Body.__subclasses__(), ids=lambda kind: kind.__name__)
 @settings(max_examples=50)
 @given(data=st.data())

@@ -15,6 +15,9 @@ from ringipam.core.wire.claims import NOBODY
 from ringipam.node.store.invariants import breaches
 from ringipam.node.store.store import Store
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parent.parent.parent
 
 
@@ -27,6 +30,7 @@ def smoke(json: Path, *words: str, **environment: str) -> tuple[Results, str]:
     return Results.load(json), done.stdout
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_every_row_is_measured_and_every_bar_finds_its_figures(tmp_path: Path) -> None:
     results, printed = smoke(tmp_path / "found.json")

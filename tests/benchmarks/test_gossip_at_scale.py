@@ -18,6 +18,9 @@ from ringipam.node.store.invariants import breaches
 from ringipam.node.store.store import Store
 from sim.measure.mesh import mesh
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parent.parent.parent
 
 
@@ -30,6 +33,7 @@ def printed(*command: str) -> dict[str, Any]:
     return answer
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.root
 def test_real_hosts_are_measured_as_a_fleet_in_which_each_has_one_share() -> None:
@@ -40,6 +44,7 @@ def test_real_hosts_are_measured_as_a_fleet_in_which_each_has_one_share() -> Non
     assert min(measured["ready_s"], measured["leases_cpu_s"], measured["noticed_s"], measured["steady_ms"]) > 0
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.needs("serf")
@@ -51,6 +56,7 @@ def test_real_hosts_at_rest_are_measured_beside_serf() -> None:
     assert min(measured["serf_ratio"], measured["machine_percent"], measured["serf_machine_percent"]) > 0
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.feature("dns")
@@ -61,6 +67,7 @@ def test_real_hosts_that_join_at_once_are_measured_until_all_know_all_names() ->
     assert min(measured["ready_s"], measured["names_s"], measured["cpu_s"]) > 0
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
@@ -165,6 +172,7 @@ def test_packets_are_measured_through_the_rules_of_few_and_of_many_hosts() -> No
     assert min(many["packet_us"], many["join_ms"]) > 0
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.feature("networks")

@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -22,6 +25,7 @@ def test_all_ways_are_measured_and_no_link_is_left():
     assert (found["plugins"][0], found["links_left"]) == ("ptp", 0)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.root
 @pytest.mark.feature("guests", "routes")
 @pytest.mark.needs("nft", "iptables", "cni:ptp", "cni:portmap")
@@ -35,6 +39,7 @@ def test_a_guest_with_a_port_is_measured_beside_portmap():
     assert list(found[0]["p50_ms"]) == ["allocate and connect_guest", "CNI ADD"]
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.root
 @pytest.mark.feature("guests", "routes")
 @pytest.mark.needs("nft")

@@ -12,6 +12,8 @@ import pytest
 from benchmarks import lone
 from benchmarks.worker import ROOT
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="needs the repository")
 def test_each_contender_is_measured_or_named_as_missing() -> None:

@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.beyond_ci
+
+
 ROOT = Path(__file__).parents[2]
 
 

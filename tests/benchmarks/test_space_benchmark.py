@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from benchmarks.space.donors import Served
 from benchmarks.space.week import Week
 
@@ -16,6 +18,7 @@ def space(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=300)
 
 
+@pytest.mark.beyond_ci
 def test_every_part_is_measured() -> None:
     done = space("--json")
 

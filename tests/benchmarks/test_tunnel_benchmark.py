@@ -13,7 +13,7 @@ from ringipam.kernel.namespaces import NAMED
 
 ROOT = Path(__file__).parent.parent.parent
 
-pytestmark = [*MARKS, pytest.mark.skipif(not shutil.which("iperf3"), reason="needs iperf3")]
+pytestmark = [pytest.mark.beyond_ci, *MARKS, pytest.mark.skipif(not shutil.which("iperf3"), reason="needs iperf3")]
 
 
 def test_all_three_ways_are_measured() -> None:

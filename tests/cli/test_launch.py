@@ -20,6 +20,9 @@ from ringipam import Client, Config, DaemonUnreachableError, RingIpamError
 from ringipam.cli.launch import likely_slips
 from ringipam.model.config import load_config
 
+pytestmark = pytest.mark.long
+
+
 RINGIPAM = (sys.executable, "-m", "ringipam")
 Launch = Callable[..., subprocess.Popen[str]]
 

@@ -7,6 +7,9 @@ import pytest
 
 from ringipam_sim import Cluster
 
+pytestmark = pytest.mark.long
+
+
 CHANGES = (["leave"], ["range", "add", "10.64.0.0/24"], ["remove-peer", "host5", "--off"])
 
 

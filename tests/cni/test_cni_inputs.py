@@ -10,6 +10,9 @@ from calling import IPRANGE, SUBNET, Host, body, conf, open_host
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+pytestmark = pytest.mark.long
+
+
 LONG = "x" * 5_000
 HOSTILE = ("", " ", "a b", "a\nb", "a\x1b[2Jb", "a/b", "../..", "-x", "é", "\u202e", LONG, "$(reboot)", "a;b", "\x7f")
 

@@ -13,6 +13,9 @@ from ringipam.cli.exclusions import issued_within
 from ringipam.core.ring.intervals import Intervals
 from ringipam.model.address import parse_address, parse_cidr
 
+pytestmark = pytest.mark.long
+
+
 # ── requested addresses ───────────────────────────────────────────────────────────────────────────
 
 

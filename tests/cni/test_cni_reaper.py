@@ -20,6 +20,9 @@ from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.reaper import Reaper
 from ringipam.runtimes.cni.service import open_cni
 
+pytestmark = pytest.mark.long
+
+
 TWO = {"ranges": [[{"subnet": "10.1.2.0/24"}], [{"subnet": "10.1.3.0/24"}]]}
 
 # ── after a reboot ────────────────────────────────────────────────────────────────────────────────

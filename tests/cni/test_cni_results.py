@@ -6,6 +6,9 @@ from typing import Any
 import pytest
 from calling import SUBNET, Host, conf, open_host
 
+pytestmark = pytest.mark.long
+
+
 VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 ROUTES = [{"dst": "0.0.0.0/0"}, {"dst": "192.168.0.0/16", "gw": "10.1.2.254"}]
 TWO_SETS = {"ranges": [[{"subnet": "10.1.2.0/24"}], [{"subnet": "10.1.3.0/24", "gateway": "10.1.3.9"}]]}

@@ -19,6 +19,8 @@ from ringipam.errors import StoreError
 from ringipam.runtimes.cni import tombstones
 from ringipam.runtimes.cni.service import open_cni
 
+pytestmark = pytest.mark.long
+
 
 def leave(
     directory: Path, name: str = "del-1", *, container: str = "c1", command: str = "DEL", netns: str = ""

@@ -14,6 +14,9 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "daemon"))
 
 from process import ALONE, Daemon
 
+pytestmark = pytest.mark.long
+
+
 SUBNET = "10.47.231.0/24"
 """No other test uses it. A daemon keeps a lease while any process of the machine has its address."""
 CONFIG = {

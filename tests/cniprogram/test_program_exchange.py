@@ -21,6 +21,9 @@ from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
 from ringipam.runtimes.cni.netns import listed_addresses
 
+pytestmark = pytest.mark.long
+
+
 VERSIONS = ["0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"]
 ROOM = 512 * 1024
 """Limit for variables and standard input together (ringipam/server/http.py)."""

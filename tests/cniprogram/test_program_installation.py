@@ -22,6 +22,9 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "daemon"))
 
 from process import Daemon
 
+pytestmark = pytest.mark.long
+
+
 Install = Callable[..., Done]
 
 

@@ -10,6 +10,9 @@ from types import ModuleType
 
 import pytest
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parent.parent.parent
 PLACE = "ringipam/runtimes/cni/program"
 

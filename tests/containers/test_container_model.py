@@ -9,6 +9,9 @@ from effort import times
 
 from sim.mutants import Mutant
 
+pytestmark = pytest.mark.long
+
+
 SEEDS = times(40, 60)
 SEEDS_A_TEST = 20
 

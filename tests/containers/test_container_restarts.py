@@ -11,6 +11,9 @@ from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.reuse import Reuse
 from sim.mutation import Edit, edited
 
+pytestmark = pytest.mark.long
+
+
 SEEDS = range(times(10, 30))
 MARKS = (
     "a container got its address back",

@@ -22,7 +22,10 @@ from ringipam.cli import build_parser, main
 from ringipam.model.lease import RETURNED_BY
 from ringipam.version import release
 
-pytestmark = pytest.mark.feature("machines", "virtual", "names", "tenants", "networks", "retiring", "importing", "pods")
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.feature("machines", "virtual", "names", "tenants", "networks", "retiring", "importing", "pods"),
+]
 TESTS = Path(__file__).parents[1]
 PLAN = """
 pool.vms = {cidr = "10.32.4.0/24"}

@@ -5,6 +5,7 @@ import os
 from http.client import HTTPConnection
 from pathlib import Path
 
+import pytest
 from daemons import until
 from ports import free_port
 from process import Daemon
@@ -43,6 +44,7 @@ def pair(tmp_path: Path) -> tuple[Daemon, Daemon]:
     return first, second
 
 
+@pytest.mark.long
 def test_two_daemons_change_their_password_one_after_the_other_and_find_each_other_at_every_step(
     tmp_path: Path,
 ) -> None:

@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 from process import Daemon
 
+pytestmark = pytest.mark.long
+
 
 def digest_of(directory: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in sorted(directory.glob("ringipam.db*"))}

@@ -12,6 +12,9 @@ from process import PROGRAM, Daemon
 
 from ringipam import Client, StoreError
 
+pytestmark = pytest.mark.long
+
+
 NOTICED_WITHIN_S = 1.0
 WHY = "was deleted, moved or replaced while in use"
 

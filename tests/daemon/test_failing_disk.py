@@ -27,7 +27,7 @@ EXT4_SHUTDOWN = 0x8004587D
 WITHOUT_FLUSHING_THE_LOG = struct.pack("I", 2)
 POWER_CUTS = 5
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def run(*command: str | Path) -> str:

@@ -11,6 +11,9 @@ from process import Daemon
 
 from ringipam import Client, DaemonUnreachableError, Lease
 
+pytestmark = pytest.mark.long
+
+
 KILLS = times(20, 30)
 
 

@@ -19,6 +19,9 @@ from process import Daemon
 import ringipam
 from ringipam import ArgumentTypeError, AsyncClient, Client, Config, NotFoundError, RequestError, open_node, results
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parents[2]
 
 

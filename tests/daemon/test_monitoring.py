@@ -129,6 +129,7 @@ def _until_none(missing: Callable[[], set[str]]) -> None:
     pytest.fail("still missing:\n" + "\n".join(sorted(left)))
 
 
+@pytest.mark.long
 def test_every_query_finds_data_of_a_real_daemon(daemon: Daemon, prometheus: Prometheus) -> None:
     panels = [target["expr"] for panel in DASHBOARD["panels"] for target in panel["targets"]]
     variables = [variable["query"] for variable in DASHBOARD["templating"]["list"]]

@@ -13,6 +13,9 @@ from daemons import until
 from ports import free_port
 from process import ALONE, PROGRAM, Daemon
 
+pytestmark = pytest.mark.long
+
+
 PLAN = """
 [pool.pods]
 cidr = "10.32.0.0/16"

@@ -17,6 +17,9 @@ from ringipam import Client, Lease
 from ringipam.core.wire.limits import PROTOCOL_MAX
 from ringipam.node.store.schema import newest
 
+pytestmark = pytest.mark.long
+
+
 NEWER = (sys.executable, str(Path(__file__).parent / "newer_release.py"))
 NEXT, TOO_NEW = f"{PROTOCOL_MAX} {PROTOCOL_MAX + 1}", f"{PROTOCOL_MAX + 1} {PROTOCOL_MAX + 2}"
 SUBNET = "10.32.0.0/26"

@@ -16,6 +16,9 @@ from support.commands import cli
 
 from ringipam import Client, DaemonUnreachableError, Lease
 
+pytestmark = pytest.mark.long
+
+
 FOUR, SIX = "10.32.0.0/12", "fd00:32::/48"
 KILLS = 10
 

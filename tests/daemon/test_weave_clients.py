@@ -10,6 +10,9 @@ from support.commands import cli
 
 from ringipam import NoSpaceError, OutOfRangeError
 
+pytestmark = pytest.mark.long
+
+
 Weave = Callable[[str, str], tuple[int, str]]
 
 

@@ -10,6 +10,9 @@ from process import Daemon
 
 from ringipam.features import FEATURES
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parents[2]
 
 

@@ -9,7 +9,7 @@ from dockerlab import CommandError, DockerLab, Host, missing, run
 
 from ringipam.kernel.namespaces import add_namespace, remove_namespace
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
 
 OUTSIDE = "198.51.100.2"
 

@@ -13,6 +13,7 @@ MISSING = missing() or ("" if shutil.which("docker-compose") else "docker-compos
 pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")]
 
 
+@pytest.mark.long
 def test_the_services_have_leased_addresses_and_reach_each_other_until_they_are_taken_down() -> None:
     with DockerLab(1) as lab:
         (host,) = lab.start()

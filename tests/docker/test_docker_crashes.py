@@ -18,7 +18,7 @@ import pytest
 from daemons import until
 from dockerlab import DIES_ON_CALL, IMAGE, NEVER_ANSWERS, CommandError, DockerLab, Host, missing
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
 
 
 @pytest.fixture(scope="module")
@@ -109,6 +109,7 @@ def test_a_container_that_starts_or_ends_while_the_daemon_is_away_waits_for_it(h
     assert_only_what_runs_is_leased(host)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_a_network_that_is_removed_while_the_daemon_is_away_leaks_nothing(host: Host) -> None:
     host.container("one", "net")
@@ -137,6 +138,7 @@ def test_docker_killed_and_started_again_ends_its_containers_and_their_addresses
     assert_only_what_runs_is_leased(host)
 
 
+@pytest.mark.beyond_ci
 def test_containers_that_outlive_docker_keep_their_addresses(host: Host) -> None:
     host.end_docker()
     host.start_docker("--live-restore")
@@ -154,6 +156,7 @@ def test_containers_that_outlive_docker_keep_their_addresses(host: Host) -> None
     host.start_docker()
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("restart", ["no", "always"])
 def test_a_sidecar_keeps_the_address_of_a_container_that_ended_while_docker_was_down(host: Host, restart: str) -> None:
     """Docker then releases the address, but leaves the interface. A restart policy gives it another namespace."""
@@ -176,6 +179,7 @@ def test_a_sidecar_keeps_the_address_of_a_container_that_ended_while_docker_was_
     host.start_docker()
 
 
+@pytest.mark.beyond_ci
 def test_after_a_power_cut_containers_that_come_back_have_an_address_each_and_nothing_else_is_leased(
     host: Host,
 ) -> None:
@@ -222,6 +226,7 @@ def assert_blocks_are_those_of_networks(host: Host) -> None:
     assert len(host.leases(role="pool")) == len({"auto", "new"}.intersection(networks))
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.parametrize("done", [False, True], ids=["before", "after"])
 @pytest.mark.parametrize("call", CALLS)
@@ -243,6 +248,7 @@ def test_the_daemon_dies_on_a_call_of_docker(host: Host, call: str, done: bool) 
     assert_blocks_are_those_of_networks(host)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.parametrize("done", [False, True], ids=["before", "after"])
 @pytest.mark.parametrize("call", CALLS)
@@ -267,6 +273,7 @@ def test_docker_dies_while_it_waits_for_a_call(host: Host, call: str, done: bool
     assert_blocks_are_those_of_networks(host)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_the_daemon_is_killed_at_any_moment_of_lives_of_containers(host: Host) -> None:
     rng = random.Random(5)
@@ -283,6 +290,7 @@ def test_the_daemon_is_killed_at_any_moment_of_lives_of_containers(host: Host) -
     assert_only_what_runs_is_leased(host)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_docker_is_killed_at_any_moment_of_lives_of_containers(host: Host) -> None:
     rng = random.Random(6)
@@ -312,6 +320,7 @@ It reports the start as failed. Otherwise containerd's shim repeats its event, w
 """
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("step", ["create", "start"])
 def test_a_process_that_a_killed_docker_leaves_behind_keeps_its_address_until_it_ends(host: Host, step: str) -> None:
     runtime = host.directory / "kills-docker"

@@ -11,7 +11,7 @@ from dockerlab import CommandError, DockerLab, Host, missing, run
 
 SUBNET = "{{(index .IPAM.Config 0).Subnet}}"
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
 
 
 @pytest.fixture(scope="module")

@@ -21,6 +21,9 @@ from ringipam.runtimes.docker.pools import parse_pool_id
 from ringipam.runtimes.docker.service import open_docker
 from ringipam.runtimes.leases import RuntimeLeases
 
+pytestmark = pytest.mark.long
+
+
 NET = "local:10.32.5.0/24"
 
 

@@ -10,6 +10,8 @@ from support.docker_pools import POOL
 
 from ringipam.model.address import parse_cidr
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize(
     ("iprange", "pool", "subpool", "pool_id"),

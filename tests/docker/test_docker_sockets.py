@@ -6,7 +6,7 @@ import pytest
 from daemons import until
 from dockerlab import CommandError, DockerLab, Host, missing
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")]
 
 
 @pytest.fixture(scope="module")

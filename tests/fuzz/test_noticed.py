@@ -29,6 +29,9 @@ from ringipam.runtimes.cni import plugin, ranges, requested, results
 from ringipam.server import v1
 from ringipam.server.routes import Route
 
+pytestmark = pytest.mark.beyond_ci
+
+
 Patch = pytest.MonkeyPatch
 
 

@@ -22,6 +22,9 @@ from schemathesis.specs.openapi import checks
 
 from ringipam.server import openapi
 
+pytestmark = pytest.mark.long
+
+
 EXAMPLES = int(os.environ.get("FUZZ_EXAMPLES", "0"))
 CHECKS: list[CheckFunction] = [
     checks.negative_data_rejection,  # first, so that it can be left out for weave's paths

@@ -29,6 +29,7 @@ def check_all(target: Any, inputs: Iterable[bytes]) -> None:
             raise
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("name", TARGETS)
 def test_a_target_passes_its_seeds_and_variants(name: str) -> None:
     target = import_module(f"{name}_target")

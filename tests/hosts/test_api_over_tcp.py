@@ -9,7 +9,7 @@ import pytest
 from daemons import until, warnings
 from lab import RINGIPAM, Host, Lab, run
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 TOKEN = "a-token-of-the-lab"
 

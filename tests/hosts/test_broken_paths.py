@@ -13,7 +13,7 @@ from rulesets import drop_foreign_addresses
 
 from ringipam.model.paths import BLOCKED, FOREIGN_ADDRESSES
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
 
 
 def results(host: Host) -> dict[str, str]:

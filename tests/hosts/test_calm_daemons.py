@@ -16,7 +16,7 @@ SCRAPES = 50
 NETWORK = {"cniVersion": "1.1.0", "name": "net", "type": "bridge", "ipam": {"type": "ringipam"}}
 CNI_STATUS = f"CNI_COMMAND=STATUS\0\0{json.dumps(NETWORK)}"
 
-pytestmark = [pytest.mark.root, pytest.mark.feature("dns")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.feature("dns")]
 
 
 class CountedHost(Host):

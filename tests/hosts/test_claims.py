@@ -7,7 +7,7 @@ import pytest
 from daemons import answer, until
 from lab import Host, Lab, assert_no_address_twice
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 REFUSED = 1
 

@@ -22,6 +22,7 @@ from ringipam.model.address import parse_cidr
 
 PLUGINS = Path("/usr/lib/cni")
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.skipif(not (PLUGINS.exists() and shutil.which("nft")), reason="needs the CNI plugins and nft"),
 ]

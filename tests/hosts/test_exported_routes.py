@@ -23,6 +23,7 @@ from ringipam.model.address import parse_address, parse_cidr
 PROGRAMS = ("bird", "/usr/lib/frr/ospfd")
 CONTAINERS = 5
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.skipif(not all(map(shutil.which, PROGRAMS)), reason=f"needs {' and '.join(PROGRAMS)}"),
 ]

@@ -23,6 +23,7 @@ from ringipam.model.paths import FOREIGN_ADDRESSES
 
 NEEDED = "nft", "firewalld", "dbus-daemon", "iptables-legacy", "iptables-nft"
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.slow,
     pytest.mark.skipif(not all(map(shutil.which, NEEDED)), reason=f"needs {', '.join(NEEDED)}"),

@@ -6,7 +6,7 @@ import pytest
 from daemons import until
 from lab import Lab, leases_of, rings_equal
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def test_rings_that_began_apart_refuse_each_other_and_a_host_changes_over_with_its_leases(

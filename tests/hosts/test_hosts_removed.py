@@ -9,7 +9,7 @@ import pytest
 from daemons import until, warnings
 from lab import Host, Lab, assert_no_address_twice, fill, leases_of, rings_equal
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 SMALL = "10.32.0.0/27"
 
@@ -59,6 +59,7 @@ def test_a_host_that_stands_still_keeps_the_addresses_of_its_containers(make_lab
     assert assert_no_address_twice(lab.hosts) == 30
 
 
+@pytest.mark.beyond_ci
 def test_a_host_that_is_back_before_its_removal_has_ended_is_not_removed(make_lab: Callable[..., Lab]) -> None:
     lab = make_lab(4, SMALL)
     lab.launch_all("--init", "consensus=4")
@@ -87,6 +88,7 @@ def test_a_host_that_is_back_before_its_removal_has_ended_is_not_removed(make_la
     assert assert_no_address_twice(lab.hosts) == 30
 
 
+@pytest.mark.beyond_ci
 def test_two_operators_remove_the_owner_of_most_of_the_range_at_once_and_one_host_takes_over(
     make_lab: Callable[..., Lab],
 ) -> None:
@@ -123,6 +125,7 @@ def is_resolved(status: int, error: str) -> bool:
     return status == 0 or "nothing is in doubt there" in error
 
 
+@pytest.mark.beyond_ci
 def test_a_host_removed_while_it_was_cut_off_fences_itself_and_rejoins_with_its_leases(
     make_lab: Callable[..., Lab],
 ) -> None:
@@ -167,6 +170,7 @@ def test_a_host_removed_while_it_was_cut_off_fences_itself_and_rejoins_with_its_
     until("the rings are equal", lambda: rings_equal(lab.hosts), 10)
 
 
+@pytest.mark.beyond_ci
 def test_a_live_host_is_removed_by_force_only_and_learns_of_it(make_lab: Callable[..., Lab]) -> None:
     lab = three(make_lab, SMALL)
     h1, h2, h3 = lab.hosts

@@ -12,7 +12,7 @@ import pytest
 from daemons import until
 from lab import RINGIPAM, Lab, assert_no_address_twice, leases_of, rings_equal
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def test_a_host_leaves_when_its_leases_are_gone_and_may_come_back(make_lab: Callable[..., Lab]) -> None:

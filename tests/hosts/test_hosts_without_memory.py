@@ -11,7 +11,7 @@ import pytest
 from daemons import until
 from lab import Host, Lab, assert_no_address_twice, fill, leases_of, rings_equal
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.beyond_ci, pytest.mark.root]
 
 SMALL = "10.32.0.0/26"
 

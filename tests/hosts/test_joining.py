@@ -6,7 +6,7 @@ import pytest
 from daemons import until, warnings
 from lab import Host, Lab, assert_no_address_twice, rings_equal
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def links(host: Host) -> set[str]:

@@ -7,7 +7,7 @@ import pytest
 from daemons import until
 from lab import Lab, assert_no_address_twice, leases_of, rings_equal
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def test_when_one_of_three_is_killed_the_others_go_on_and_it_comes_back_as_it_was(make_lab: Callable[..., Lab]) -> None:

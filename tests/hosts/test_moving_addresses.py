@@ -24,7 +24,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import address_text, parse_address, parse_interface
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 LIFETIME_S = 2
 OURS = (

@@ -9,7 +9,7 @@ import pytest
 from daemons import until
 from lab import Lab, run
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def test_the_address_of_a_new_bridge_is_not_issued_to_the_first_container_behind_it(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from daemons import until, warnings
 from lab import RINGIPAM, Host, Lab, assert_no_address_twice, leases_of, rings_equal, run
 from reaching import RANGES, connect, lease
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def proposed(text: str) -> list[str]:

@@ -9,7 +9,7 @@ from lab import Host, Lab, run
 from ringipam.kernel.namespaces import inside
 from ringipam.node.transport import _is_own
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 @pytest.mark.parametrize("own", ["", "127.0.1.1"])

@@ -12,7 +12,7 @@ from ringipam.kernel.namespaces import inside
 from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("iptables", "nft")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("iptables", "nft")]
 
 RANGE = "10.32.0.0/12"
 OPENING = Opening(6783, [parse_cidr(RANGE)], [], ["br0"])

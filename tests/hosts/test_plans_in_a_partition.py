@@ -3,8 +3,11 @@
 import json
 from pathlib import Path
 
+import pytest
 from daemons import until
 from lab import Host, Lab
+
+pytestmark = pytest.mark.long
 
 
 def apply(host: Host, cidr: str) -> None:

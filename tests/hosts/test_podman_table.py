@@ -16,7 +16,7 @@ from ringipam.kernel.namespaces import inside
 from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
 
 KNOWN = {"&", "|", "^", "<<", ">>", "==", "!=", "<", ">", "<=", ">=", "in"}
 """The operators of netavark's parser."""

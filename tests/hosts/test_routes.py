@@ -25,7 +25,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, delete_route, put_route
 from ringipam.model.address import address_text, parse_address, parse_cidr
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 CONTAINERS = 100
 SERVICE = "198.51.100.1"

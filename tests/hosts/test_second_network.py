@@ -8,7 +8,7 @@ import pytest
 from daemons import until
 from lab import RINGIPAM, Host, Lab, run
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 LOW, HIGH = "10.1.226.0/24", "10.1.227.0/24"
 

@@ -16,7 +16,7 @@ from ringipam.kernel.namespaces import inside
 from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "iptables")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("nft", "iptables")]
 
 PLACES = {
     4: {"range": "10.32.0.0/16", "lan": "192.168.77.0/24", "services": "10.96.0.0/24", "public": "172.30.0.0/24"},

@@ -15,7 +15,7 @@ import pytest
 from daemons import until
 from lab import Host, Lab, assert_no_address_twice, leases_of, rings_equal
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 V4, V6 = "10.32.0.0/24", "fd00:10::/120"
 TROUBLE_S = 25

@@ -12,7 +12,7 @@ import pytest
 from daemons import until, warnings
 from lab import Host, Lab, leases_of
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 FRAMES = 5_000
 LOG_LINES_MAX = 40

@@ -13,7 +13,7 @@ from daemons import ask, until, warnings
 from lab import RINGIPAM, Host, Lab, entering, run
 from support.repeating import twice
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 RANGE = "10.99.0.0/22"
 FIRST, COUNT = 10, 100

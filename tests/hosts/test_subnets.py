@@ -9,7 +9,7 @@ import pytest
 from daemons import until
 from lab import Lab, assert_no_address_twice, run
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def three(make_lab: Callable[..., Lab], iprange: str = "10.32.0.0/16") -> Lab:

@@ -10,7 +10,7 @@ import pytest
 from daemons import until
 from lab import Host, Lab, assert_no_address_twice, entering, leases_of, rings_equal, run
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.slow]
 
 BOTH_FAMILIES = pytest.mark.parametrize("iprange", ["10.32.0.0/12", "fd00:10::/64"])
 
@@ -78,6 +78,7 @@ def test_cut_off_hosts_go_on_and_become_one_system_again_within_10_seconds(
     assert owners == {"h1", "h2", "h3"}, "every address of the range has an owner that is there"
 
 
+@pytest.mark.sample
 @BOTH_FAMILIES
 def test_the_last_free_address_of_the_range_is_found_on_whichever_host_has_it(
     make_lab: Callable[..., Lab], iprange: str

@@ -139,6 +139,7 @@ def test_a_stranger_who_routes_through_a_host_reaches_no_container_of_another(cl
         nft(host, "delete table ip counting")
 
 
+@pytest.mark.long
 def test_with_nftables_alone(tmp_path: Path) -> None:
     with in_a_cloud(tmp_path, has_iptables=False) as cloud:
         test_containers_keep_their_addresses_and_the_network_reads_nothing(cloud)
@@ -217,6 +218,7 @@ def test_the_address_in_the_tunnel_has_no_name(cloud: Cloud) -> None:
     assert not any(name_of(address) for one in cloud.hosts for address in one.tunnels()["addresses"])
 
 
+@pytest.mark.long
 @pytest.mark.feature("virtual")
 def test_virtual_addresses_are_reached_after_a_move(cloud: Cloud, tmp_path: Path) -> None:
     """One is routed. The other is on the hosts' network, which containers reach with their host's address."""
@@ -239,6 +241,7 @@ def test_virtual_addresses_are_reached_after_a_move(cloud: Cloud, tmp_path: Path
     await_on(last)
 
 
+@pytest.mark.long
 def test_no_packet_is_lost_while_a_daemon_restarts(cloud: Cloud) -> None:
     host, (_, sender, receiver) = cloud.hosts[2], cloud.containers
     key, address, is_over = host.key(), receiver.addresses[0], Event()
@@ -288,6 +291,7 @@ def test_a_deleted_interface_comes_back(cloud: Cloud) -> None:
     until("it has its addresses", lambda: all(f" {address}/" in host.run("ip address") for address in own))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_rebooted", [False, True], ids=["same key", "new key"])
 def test_a_host_with_a_lost_disk_is_reached_again(cloud: Cloud, has_rebooted: bool) -> None:
     host = cloud.hosts[2]

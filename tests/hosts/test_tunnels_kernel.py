@@ -7,6 +7,7 @@ import pytest
 from emulated import LACKING, run_on_debians_kernel
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.slow,
     pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}"),

@@ -2,10 +2,11 @@
 
 from pathlib import Path
 
+import pytest
 from rulesets import nft
 from tunnelling import MARKS, await_answer, await_tunnels, found_ring, tunnel_lab
 
-pytestmark = MARKS
+pytestmark = [pytest.mark.long, *MARKS]
 
 MOVED = "192.168.77.200"
 AS_BEHIND_NAT = """

@@ -28,7 +28,7 @@ from tunnelling import (
     tunnel_lab,
 )
 
-pytestmark = MARKS
+pytestmark = [pytest.mark.long, *MARKS]
 
 
 class Sites(NamedTuple):

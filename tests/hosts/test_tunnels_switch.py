@@ -45,7 +45,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "releases"))
 
 from daemons import until, warnings
 
-pytestmark = MARKS
+pytestmark = [pytest.mark.long, *MARKS]
 
 
 class Ring(NamedTuple):
@@ -284,6 +284,7 @@ def test_packets_never_fall_back_to_plain_text(ring: Ring) -> None:
     assert frames.count(SECRET) == 0
 
 
+@pytest.mark.beyond_ci
 def test_status_and_the_metrics_name_a_host_without_a_handshake(ring: Ring) -> None:
     host = ring.hosts[0]
 

@@ -14,7 +14,7 @@ from rulesets import BRIDGE, docker_28, docker_29, table
 
 from ringipam.kernel.namespaces import inside
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]
 
 LAN, DEVICE = "192.168.77.0/24", "192.168.77.250"
 EXCLUDED, CLAIMED, PRINTER = "10.32.200.1", "10.32.200.9", "10.32.201.1"

@@ -15,7 +15,7 @@ from reaching import RANGES, connect, lease, opened, unreached
 
 from ringipam.kernel.namespaces import inside
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 ROUTER = "192.168.77.250"
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 from lab import Lab, fill
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 def test_a_user_keeps_the_address_when_its_host_is_lost_and_the_next_one_leaves(make_lab: Callable[..., Lab]) -> None:

@@ -24,6 +24,9 @@ from ringipam.node.link import (
     LinkEvent,
 )
 
+pytestmark = pytest.mark.long
+
+
 HELLO = Hello(2, 2, "host2.77c1", (parse_cidr("10.0.0.0/8"),), "", ":6783", 1, False, 1)
 NEWS = b"\x92\xcc\x8e\x01"
 """A message of a kind that no release has."""

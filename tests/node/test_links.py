@@ -16,7 +16,7 @@ from ringipam.kernel.namespaces import NAMED, add_namespace, connected_namespace
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import parse_interface
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 HOST, CONTAINER, OTHER = (f"links{os.getpid()}-{name}" for name in ("host", "contäiner", "other"))
 

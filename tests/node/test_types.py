@@ -16,6 +16,9 @@ import pytest
 import ringipam
 from packages import stubs
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parents[2]
 CALLS = """
     lease = AWAIT ipam.allocate("a", ip_network("10.32.0.0/24"))

@@ -19,7 +19,7 @@ from support.controllers import Controller, example, recap
 from packages.collection import SOURCE
 from ringipam.model.lease import RETURNED_BY
 
-pytestmark = [pytest.mark.root, pytest.mark.feature("networks", "routes")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.feature("networks", "routes")]
 Json = dict[str, Any]
 DEFAULTS = {"group/ringipam.ringipam.ringipam": {"socket": "{{ socket }}"}}
 

@@ -17,6 +17,7 @@ from support.controllers import Controller, example, recap
 from packages.machine import next_release
 
 pytestmark = [
+    pytest.mark.beyond_ci,
     *MARKS,
     pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh"),
     pytest.mark.feature("setup", "routes", "networks", "dns", "page"),

@@ -13,7 +13,7 @@ from engines import PAUSE, image
 
 from ringipam.core.identity.history import REBOOT_MS
 
-pytestmark = [*MARKS, pytest.mark.feature("setup")]
+pytestmark = [pytest.mark.beyond_ci, *MARKS, pytest.mark.feature("setup")]
 WAIT_S = 120
 SERVICE = """
 [Unit]

@@ -31,7 +31,7 @@ from debians import (
 
 from packages.tools import ROOT
 
-pytestmark = [*MARKS, pytest.mark.feature("setup", "routes")]
+pytestmark = [pytest.mark.beyond_ci, *MARKS, pytest.mark.feature("setup", "routes")]
 Make = Callable[[System], Lan]
 SHOWN = "10.32.1.2"
 """The address of `c1` in the README."""

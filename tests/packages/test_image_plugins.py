@@ -10,7 +10,12 @@ from packages import image, system
 from packages.tools import run
 
 LACKING = shutil.which("mmdebstrap") is None
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(LACKING, reason="needs mmdebstrap")]
+pytestmark = [
+    pytest.mark.beyond_ci,
+    pytest.mark.root,
+    pytest.mark.slow,
+    pytest.mark.skipif(LACKING, reason="needs mmdebstrap"),
+]
 
 
 def test_the_plugins_run_without_any_library(tmp_path: Path) -> None:

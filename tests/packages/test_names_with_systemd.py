@@ -18,7 +18,7 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "releases"))
 
 from daemons import until
 
-pytestmark = [*MARKS, pytest.mark.feature("setup", "routes", "dns", "podman", "networks")]
+pytestmark = [pytest.mark.beyond_ci, *MARKS, pytest.mark.feature("setup", "routes", "dns", "podman", "networks")]
 BOTH_ENGINES = System(
     "forky", ("docker.io", "docker-cli", "podman", "aardvark-dns", "nftables", "iproute2", "systemd-resolved")
 )

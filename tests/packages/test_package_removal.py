@@ -18,6 +18,7 @@ from installations import ENVIRONMENT, PYTHON, Installation, result
 
 LACKING = [name for name in ("useradd", "setpriv") if not shutil.which(name)]
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.feature("setup", "dns"),
     pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}"),

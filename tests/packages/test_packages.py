@@ -29,7 +29,12 @@ from machine import PLUGINS, missing, powered
 
 CROSS = [name for machine in MACHINES.values() for name in (f"{machine}-linux-gnu-gcc", f"qemu-{machine}")]
 LACKING = missing("mmdebstrap", "systemd-nspawn", "podman", "musl-gcc", "cni:ptp", *CROSS)
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.root,
+    pytest.mark.slow,
+    pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}"),
+]
 
 SETUP = "ringipam setup --yes --iprange 10.32.0.0/12"
 NETWORK = json.dumps({"cniVersion": "1.0.0", "name": "web", "type": "macvlan", "ipam": {"type": "ringipam"}})

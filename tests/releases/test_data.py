@@ -23,6 +23,9 @@ from write_data import WITH_ROUTES, Host, ask, running, schema
 
 from ringipam.core.members.forgetting import POOLS_MIN
 
+pytestmark = pytest.mark.long
+
+
 TODAY = (sys.executable, "-m", "ringipam")
 WITHOUT_MIGRATION = [commit for commit in RELEASES if commit != FIRST]
 """test_migration.py has the data of the first release."""
@@ -117,6 +120,7 @@ def test_the_data_of_a_release_open_whole(tmp_path: Path, commit: str) -> None:
         compare(hosts, release)
 
 
+@pytest.mark.sample
 @pytest.mark.root
 @pytest.mark.skipif(not all(map(shutil.which, ("nft", "wireguard-go"))), reason="needs nft and wireguard-go")
 @pytest.mark.parametrize("commit", with_features(WITH_A_TUNNEL))

@@ -26,6 +26,9 @@ from ringipam.node.store.earlier import KEPT
 from ringipam.node.store.inspection import inspect
 from ringipam.node.store.store import Store
 
+pytestmark = pytest.mark.long
+
+
 HOSTS = ("h1", "h2", "h3", "ipv4", "ipv6")
 IPV4 = "10.32.0.0/20"
 IPV6 = "fd00:32::/64"

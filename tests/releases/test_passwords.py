@@ -10,6 +10,9 @@ from pathlib import Path
 import pytest
 from release import LATEST, Release
 
+pytestmark = pytest.mark.long
+
+
 PRINT_PASSWORDS = """
 import hashlib, json, locale, sys
 from pathlib import Path

@@ -14,9 +14,10 @@ from release import HERE, LATEST, Release
 from support.releases import ADDED
 from surface import launched
 
-pytestmark = pytest.mark.feature(
-    *("by_routes", "routes", "virtual", "spares", "machines", "importing", "page"), *ADDED[LATEST]
-)
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.feature(*("by_routes", "routes", "virtual", "spares", "machines", "importing", "page"), *ADDED[LATEST]),
+]
 
 PRINT_SCHEMA = """
 from msgspec import defstruct, json

@@ -13,6 +13,9 @@ from release import LATEST, Release
 from support.releases import with_features
 from surface import CONFIGURATION, DOCKER, Surface, lost
 
+pytestmark = pytest.mark.long
+
+
 VIEWS = ("status", "ring", "peers", "conflicts")
 WITH_IPV6 = (*(f"GET /v1/{view}" for view in VIEWS), "POST /v1/leave", "POST /v1/rejoin", "DELETE /v1/peers/{}")
 REMOVED = {

@@ -19,7 +19,7 @@ from clients import Clients
 from daemons import until
 from lab import RINGIPAM, Host, Lab, leases_of, run
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 WEB = "192.168.77.100"
 PLAN = f"""

@@ -27,6 +27,9 @@ from ringipam.core.ring.ring import Changed, Joined, Ring
 from ringipam.core.wire.claims import NOBODY, Claim, Segment
 from ringipam.model.address import Range
 
+pytestmark = pytest.mark.long
+
+
 # Joins
 
 

@@ -16,7 +16,7 @@ from packages.tools import VERSION
 from ringipam.cli import build_parser
 from ringipam.model.config import parse_endpoint
 
-pytestmark = [pytest.mark.needs("helm"), pytest.mark.feature("nodes")]
+pytestmark = [pytest.mark.long, pytest.mark.needs("helm"), pytest.mark.feature("nodes")]
 
 
 def rendered(*options: str, **values: object) -> dict[str, Any]:

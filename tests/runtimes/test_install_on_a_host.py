@@ -22,7 +22,11 @@ from machine import PLUGINS, Machine, Site, powered
 
 from ringipam.runtimes.cni import flushed
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("iptables", "nft", "cni:ptp", "cni:bridge", "cni:portmap")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.root,
+    pytest.mark.needs("iptables", "nft", "cni:ptp", "cni:bridge", "cni:portmap"),
+]
 
 CONFLIST = "/etc/cni/net.d/10-ringipam.conflist"
 CONTAINERD = "/etc/containerd/config.toml"

@@ -20,6 +20,7 @@ from lab import assert_no_address_twice
 from machine import Machine, Site
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.needs("containerd", "ctr", "runc", "busybox", "nsenter", "unshare", "cni:bridge", "cni:loopback"),
 ]

@@ -11,7 +11,7 @@ from daemons import until
 from installed import DAEMONS, IMAGE, INSTALL, NEEDS, PAGE, Pod, follow, leased, password, pods_of, write_values
 from machine import Machine, powered
 
-pytestmark = [pytest.mark.root, pytest.mark.needs(*NEEDS), pytest.mark.feature("nodes")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs(*NEEDS), pytest.mark.feature("nodes")]
 
 # Without this the daemon never releases the address of a container that nobody reports as stopped.
 SEES_NAMESPACES = "from ringipam.runtimes.cni.netns import Kernel; print(bool(Kernel().in_use()))"

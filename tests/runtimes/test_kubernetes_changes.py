@@ -25,7 +25,13 @@ from installed import (
 from machine import Machine, Site
 from manifest import MANIFEST
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.needs(*NEEDS), pytest.mark.feature("nodes")]
+pytestmark = [
+    pytest.mark.beyond_ci,
+    pytest.mark.root,
+    pytest.mark.slow,
+    pytest.mark.needs(*NEEDS),
+    pytest.mark.feature("nodes"),
+]
 
 FIRST_STEPS = "From nothing to pods that reach each other"
 SERVER = {"name": "web", "image": "busybox:1.36", "command": ["httpd", "-f", "-h", "/etc"]}

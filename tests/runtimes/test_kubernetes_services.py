@@ -33,6 +33,7 @@ from rulesets import drop_foreign_addresses
 from ringipam.model.paths import FOREIGN_ADDRESSES
 
 pytestmark = [
+    pytest.mark.beyond_ci,
     *(pytest.mark.root, pytest.mark.slow, pytest.mark.needs(*NEEDS, "nft", "wireguard-go", "curl", "openssl")),
     pytest.mark.feature("nodes", "routes", "pods", "networks"),
 ]

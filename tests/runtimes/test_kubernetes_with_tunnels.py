@@ -11,6 +11,7 @@ from machine import Site
 from rulesets import drop_foreign_addresses
 
 pytestmark = [
+    pytest.mark.beyond_ci,
     *(pytest.mark.root, pytest.mark.slow),
     *(pytest.mark.needs(*NEEDS, "nft", "wireguard-go"), pytest.mark.feature("nodes", "routes")),
 ]

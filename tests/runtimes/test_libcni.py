@@ -12,7 +12,7 @@ from lab import run
 from libcni import VERSIONS, Attachment, PluginError, Runtime
 from machine import IMPATIENT, Machine
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nsenter", "unshare", "cni:bridge")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("nsenter", "unshare", "cni:bridge")]
 
 IPAM = {
     "type": "ringipam",

@@ -8,6 +8,9 @@ import pytest
 import trio
 from histories import Result, run
 
+pytestmark = pytest.mark.beyond_ci
+
+
 SEEDS = 40
 SEEDS_A_TEST = 20
 

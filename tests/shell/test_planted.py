@@ -23,6 +23,9 @@ from ringipam.node import driver, link
 from ringipam.node.disk import Disk
 from ringipam.node.store.store import Store
 
+pytestmark = pytest.mark.beyond_ci
+
+
 SEEDS = 30
 
 

@@ -8,6 +8,9 @@ from pathlib import Path
 import pytest
 from histories import run
 
+pytestmark = pytest.mark.beyond_ci
+
+
 ROOT = Path(__file__).parents[2]
 SEEDS = (1, 3, 5, 9)
 

@@ -7,6 +7,9 @@ from scripts import Ask, Crash, Cut, draw, in_the_shell, in_the_simulator
 
 from ringipam.api.leases import Release
 
+pytestmark = pytest.mark.beyond_ci
+
+
 SCRIPTS = 48
 SCRIPTS_A_TEST = 12
 

@@ -47,6 +47,9 @@ from sim.runs.run import Plan
 from sim.runs.run import run as run_in_the_simulator
 from sim.world.requests import Request
 
+pytestmark = pytest.mark.long
+
+
 SIMULATED = (1, 4, 9, 12)
 """Seeds in which no user asks again in the moment of an answer. Only simulated users are so quick."""
 REAL = (5, 6)

@@ -14,6 +14,9 @@ from sim.__main__ import main
 from sim.runs.run import Plan, Result, Run, run
 from tests.sim.conftest import Planting
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -68,6 +71,7 @@ def test_the_summary_as_json(plant: Planting, capsys: pytest.CaptureFixture[str]
     assert not {*said["unreached"]} & {*said["marks"]}
 
 
+@pytest.mark.beyond_ci
 def test_every_twentieth_seed_is_run_twice_and_must_be_the_same_run(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -133,6 +137,7 @@ def test_what_failed_before_the_campaign_went_on_is_named_again(
     assert capsys.readouterr().out.splitlines()[:2] == first.splitlines()[:2]
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("kept", [0, 7, -1, -40])
 def test_a_log_that_was_torn_by_a_kill_loses_its_last_line_only(kept: int, capsys: pytest.CaptureFixture[str]) -> None:
     log = Path("log")
@@ -206,6 +211,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.beyond_ci
 def test_a_dask_cluster_comes_to_what_one_machine_comes_to(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     pytest.importorskip("distributed", reason="the extra 'cluster' is not installed")
     arguments = ["campaign", "--seeds", "0..3", "--nodes", "3", "--seconds", "10", "--faults", "crash"]

@@ -9,6 +9,9 @@ from sim.__main__ import main
 from sim.mutants import caught
 from sim.mutants.caught import catchers, listed, of_tier_a
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parents[2]
 
 

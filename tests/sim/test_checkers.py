@@ -157,6 +157,7 @@ PLANTED: list[tuple[str, dict[tuple[type, str], Callable[..., object]], type[Che
 """Bugs in departures and returns of hosts: the fault that reveals each, the replaced function, and the checker."""
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(("faults", "planted", "checker"), PLANTED, ids=lambda v: getattr(v, "__name__", ""))
 def test_a_bug_in_how_hosts_go_is_caught_by_the_checker_meant_for_it(
     monkeypatch: pytest.MonkeyPatch,
@@ -178,6 +179,7 @@ def test_a_bug_in_how_hosts_go_is_caught_by_the_checker_meant_for_it(
     assert violation.startswith(checker.__name__), violation
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(("mutant", "checker"), PAIRS, ids=lambda value: getattr(value, "__name__", value))
 def test_a_planted_bug_is_caught_by_the_checker_meant_for_it(
     monkeypatch: pytest.MonkeyPatch, mutant: str, checker: type[Checker]
@@ -204,6 +206,7 @@ def test_an_answer_to_a_user_before_the_copies_is_noticed(monkeypatch: pytest.Mo
     assert violation.startswith("LastingLeasesLast"), violation
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("mutant", ["pools-are-open-to-all", "ignores-tags", "issues-unmanaged-addresses"])
 def test_a_host_that_ignores_the_address_plan_is_noticed(mutant: str) -> None:
     results = [run(Plan(seed, seconds=40, faults="none", copies=2, mutant=mutant)) for seed in PLANNED]
@@ -225,6 +228,7 @@ def test_what_a_claim_leaves_of_a_conflict_is_no_new_one() -> None:
             checker.changed(host, None, [], changes)
 
 
+@pytest.mark.beyond_ci
 def test_ranges_whose_owner_is_off_are_allowed_for() -> None:
     assert run(Plan(2510893, 4, faults="careful")).violation is None
 

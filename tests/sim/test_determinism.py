@@ -11,6 +11,9 @@ import pytest
 from sim.__main__ import main
 from sim.runs.run import Plan, run
 
+pytestmark = pytest.mark.long
+
+
 ROOT = Path(__file__).parents[2]
 SUPPORTED = ("3.11", "3.12", "3.13", "3.14", "3.15")
 NEEDS = ("msgpack", "msgspec", "sortedcontainers", "tqdm")
@@ -63,6 +66,7 @@ def test_a_seed_gives_the_same_digest_in_every_process_whatever_its_hash_seed(se
     assert digests == {f"digest: {run(Plan(seed, seconds=20, copies=2)).digest}"}
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("version", sorted(PYTHONS))
 def test_a_seed_gives_the_same_digest_on_every_supported_python(version: str, tmp_path: Path) -> None:
     subprocess.run([PYTHONS[version], "-m", "venv", "--without-pip", tmp_path], check=True, capture_output=True)
@@ -73,6 +77,7 @@ def test_a_seed_gives_the_same_digest_on_every_supported_python(version: str, tm
         assert digest_in_a_process(seed, python=python) == f"digest: {run(Plan(seed, seconds=20, copies=2)).digest}"
 
 
+@pytest.mark.beyond_ci
 def test_a_seed_gives_the_same_digest_inside_a_campaign(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     log = tmp_path / "log"
 

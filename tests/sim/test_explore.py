@@ -18,6 +18,9 @@ from sim.explore.node import Hosts, Node, Wait
 from sim.explore.search import Result, Search, explore
 from sim.explore.worlds import BY_NAME, WORLDS, World
 
+pytestmark = pytest.mark.long
+
+
 DANGER_STATES = 300, 3_000, 15_000
 """A search is repeated with the next limit, until it has been in all situations."""
 
@@ -29,6 +32,7 @@ def counts(result: Result) -> tuple[int, int, int, int]:
     return result.states, result.transitions, result.host_states, result.depth
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.parametrize("world", WORLDS, ids=lambda world: world.name)
 def test_nothing_is_broken_a_few_steps_into_any_world(world: World) -> None:
@@ -47,12 +51,14 @@ def test_a_small_world_is_explored_to_its_end() -> None:
     assert result.exhausted
 
 
+@pytest.mark.beyond_ci
 def test_exploring_again_gives_the_same_counts() -> None:
     first, second = (explore(BY_NAME["claim"], depth=5) for _ in range(2))
 
     assert counts(first) == counts(second)
 
 
+@pytest.mark.beyond_ci
 def test_what_may_happen_more_often_leads_to_more_states() -> None:
     sizes = [explore(bounded("grant", crashes=crashes, copies=0), depth=4).states for crashes in (0, 1)]
     sizes += [explore(bounded("grant", crashes=1, copies=1), depth=4).states]
@@ -116,6 +122,7 @@ def nobody_wants_to_inherit(body: Body) -> bool:
     return isinstance(body, LeaveConfirmed) and not body.willing
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(
     ("world", "situations"),
     [
@@ -163,6 +170,7 @@ class Doubting(Hosts):
         return number
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(("world", "depth"), [("lost-grant", 7), ("restart-and-move", 5), ("newcomer", 8)])
 def test_states_that_count_as_one_behave_as_one(monkeypatch: pytest.MonkeyPatch, world: str, depth: int) -> None:
     monkeypatch.setattr("sim.explore.search.Hosts", Doubting)

@@ -33,7 +33,7 @@ from sim.explore.worlds import Part, World
 from sim.mutants import MUTANTS, Mutant
 from sim.mutation import Edit, edited
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.beyond_ci, pytest.mark.slow]
 
 SLACK = 3
 """Allows for changes of the protocol that need a message or two more. Much longer paths are not the shortest."""

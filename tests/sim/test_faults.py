@@ -20,6 +20,7 @@ def test_there_are_faults_of_every_class_the_catalogue_names() -> None:
     assert len({*SITUATIONS}) == len(SITUATIONS)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("kind", [kind for kind in KINDS if kind not in plans.KINDS | reboots.KINDS])
 def test_a_fault_strikes_alone_without_a_violation_and_leaves_its_mark(kind: str) -> None:
     struck = 0

@@ -9,6 +9,7 @@ from sim.plan import Plan
 from sim.runs.run import Run, run
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [2000, 2001, 2002])
 def test_no_address_has_two_users(seed: int) -> None:
     result = run(Plan(seed, copies=2, features=True))
@@ -16,6 +17,7 @@ def test_no_address_has_two_users(seed: int) -> None:
     assert result.violation is None
 
 
+@pytest.mark.long
 @pytest.mark.feature("virtual", "spares", "machines")
 def test_every_feature_has_addresses_in_these_runs() -> None:
     missing = {"a group has an address", "a service uses a spare address", "a DHCP server offers an address"}
@@ -27,6 +29,7 @@ def test_every_feature_has_addresses_in_these_runs() -> None:
     assert not missing
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.feature("virtual", "spares", "machines", "by_routes")
 @pytest.mark.parametrize(
     "name",
@@ -42,6 +45,7 @@ def test_a_broken_rule_is_noticed(name: str) -> None:
     assert found.caught_by == "EachAddressHasOneUser"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("for_ms", "rebooted"), [(6_000, 5), (6_001, 1), (6_002, 1)], ids=["all", "empty", "old"])
 def test_no_address_has_two_users_after_a_reboot(for_ms: int, rebooted: int) -> None:
     world_run = Run(Plan(2001, seconds=40, faults="none", copies=2, features=True))

@@ -14,6 +14,9 @@ from sim.checkers.core.synced import DiskHoldsWhatMemoryDoes
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.ownership.possession import NoAddressPossessedTwice
 
+pytestmark = pytest.mark.beyond_ci
+
+
 LYING_MS = 6_000
 
 

@@ -44,6 +44,7 @@ def test_a_range_is_the_nearest_power_of_two(size: int) -> None:
     assert size * size <= 2 * found * found
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(("number", "row"), SMALL)
 def test_a_row_of_few_hosts_runs_without_a_violation(number: int, row: Row) -> None:
     found = measure(row, seed=1 + number)
@@ -54,6 +55,7 @@ def test_a_row_of_few_hosts_runs_without_a_violation(number: int, row: Row) -> N
     assert found.refused == 0 or row["utilisation"] == ">80 %"
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [number for number, row in enumerate(ROWS) if row["hosts"] == "20-100"][:1])
 def test_a_row_of_more_hosts_runs_without_a_violation(number: int) -> None:

@@ -29,6 +29,8 @@ from sim.world.releases import ARCHIVE, DOWNGRADES, ReleasedPeer, released
 from tests.releases.release import LATEST
 from tests.sim.conftest import Planting
 
+pytestmark = pytest.mark.long
+
 
 def mixed_world(hosts: str, *, dial: dict[str, list[str]] | None = None) -> World:
     """A ring of hosts h1, h2 and so on. `hosts` has an "r" for each one of the release, and a "t" for today's."""
@@ -52,6 +54,7 @@ def mixed_world(hosts: str, *, dial: dict[str, list[str]] | None = None) -> Worl
 # ── one ring ─────────────────────────────────────────────────────────────────────────────────────
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("seed", range(6))
 def test_hosts_change_their_release_one_by_one_under_load_and_faults(seed: int) -> None:
     result = run(RunPlan(seed, hosts=4, seconds=40, copies=2, released=ARCHIVE))

@@ -27,6 +27,7 @@ from sim.runs.run import Plan, Run, run
 CALM = Plan(4, hosts=3, seconds=6, faults="none")
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "mutant",
@@ -222,6 +223,7 @@ print(dict(module.tested(["donor-keeps-what-it-grants"], ["test_busy.py", "-p", 
 """
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(("count", "seconds", "caught"), [(5, 0.25, False), (1, 1.25, True)])
 def test_a_mutant_is_caught_by_one_test_that_does_not_end_and_not_by_many_that_do(
     tmp_path: Path, count: int, seconds: float, caught: bool

@@ -36,7 +36,7 @@ from sim.mutation import Edit, edited
 from sim.plan import Plan
 from sim.runs.run import Run
 
-pytestmark = pytest.mark.feature("virtual", "spares", "machines", "by_routes")
+pytestmark = [pytest.mark.long, pytest.mark.feature("virtual", "spares", "machines", "by_routes")]
 
 LEASE, REPEAT, END, GROUP, SPARE = "lease", "repeated answer", "end", "group", "spare address"
 CONFIRMED = "answer or end of a lasting lease"

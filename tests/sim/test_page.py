@@ -24,6 +24,9 @@ from sim.view.page import write_page, write_run
 from sim.view.record import Recorder
 from sim.view.scene import DETAIL_BYTES_MAX
 
+pytestmark = pytest.mark.long
+
+
 VOID = {"meta", "input", "br", "line", "rect", "path", "circle"}
 HOSTILE = "</script><b>&amp;<!--{{data}}"
 
@@ -293,6 +296,7 @@ def test_a_long_run_stays_small_and_says_what_it_leaves_out(monkeypatch: pytest.
     assert all(page.data["groups"][message[5]]["shown"] for message in early)
 
 
+@pytest.mark.beyond_ci
 def test_of_many_views_those_that_last_longest_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     whole, part = StringIO(), StringIO()
     run_with_page(Plan(5, 3, 20), whole)
@@ -332,6 +336,7 @@ def test_every_placeholder_of_the_script_has_its_element() -> None:
     assert wanted <= set(re.findall(r'id="([\w-]+)"', template))
 
 
+@pytest.mark.beyond_ci
 def test_the_command_line_writes_the_page(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "run.html"
 

@@ -29,6 +29,9 @@ from sim.play.times import parse_ms
 from sim.world.cluster import BareWorld
 from sim.world.requests import Request
 
+pytestmark = pytest.mark.long
+
+
 SMALL = """\
 iprange = "10.32.0.0/26"
 hosts = { a = 2, b = 1 }

@@ -12,6 +12,9 @@ from sim.play.player import Player
 from sim.play.reading import load
 from sim.play.roster import Roster
 
+pytestmark = pytest.mark.long
+
+
 STEADY = """\
 iprange = "10.32.0.0/26"
 hosts = { a = 2, b = 2 }

@@ -24,6 +24,9 @@ from sim.runs.saved import load, save
 from sim.shrink.shrink import shrink
 from sim.world.releases import ARCHIVE
 
+pytestmark = pytest.mark.long
+
+
 STRICT = Plan(7, copies=2, features=True, strict=True)
 SHORT = replace(STRICT, hosts=3, seconds=26, only=())
 DAMAGE = replace(STRICT, strict=False, damage="clone")

@@ -25,6 +25,7 @@ def test_a_system_that_stands_begins_with_one_ring_of_equal_shares() -> None:
     assert sorted(host.peer.ring.owners().values()) == [64, 64, 64, 64]
 
 
+@pytest.mark.beyond_ci
 def test_work_keeps_its_pace() -> None:
     world = standing(1, 4, "10.0.0.0/24")
     load = Load(world, Pace(10, 50))
@@ -40,6 +41,7 @@ def test_work_keeps_its_pace() -> None:
     assert len(load.tally.answers_ms) == load.tally.starts - load.tally.lost
 
 
+@pytest.mark.beyond_ci
 def test_a_host_that_takes_most_of_the_work_gets_space_of_others_and_the_change_is_counted() -> None:
     world = standing(1, 4, "10.0.0.0/24")
     load, traffic = Load(world, Pace(10, 150)), Traffic(world)
@@ -54,6 +56,7 @@ def test_a_host_that_takes_most_of_the_work_gets_space_of_others_and_the_change_
     assert all(arrivals <= 6 for arrivals in counts.arrivals.values()), "three others, and few of them told twice"
 
 
+@pytest.mark.beyond_ci
 def test_sampled_sizes_are_about_the_true_ones() -> None:
     sums = []
     for every in (1, 10):
@@ -77,6 +80,7 @@ def test_a_prediction_measures_every_figure() -> None:
     assert found.tokens_after >= 5
 
 
+@pytest.mark.beyond_ci
 def test_a_prediction_is_one_run() -> None:
     one, two = predict(3, 3).as_json(), predict(3, 3).as_json()
 
@@ -133,6 +137,7 @@ class _Few(NoAddressPossessedTwiceAmongMany):
         return self._memory, {name: self._disk[name] for name in self._disk}
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("seed", range(4))
 def test_looking_at_what_concerns_a_host_only_comes_to_the_same_views(seed: int) -> None:
     world = standing(seed, 6, "10.0.0.0/24", checkers=lambda world: [_Both(world), _Few(world)])
@@ -160,6 +165,7 @@ def test_light_checkers_are_on() -> None:
 # ── the command ───────────────────────────────────────────────────────────────────────────────────
 
 
+@pytest.mark.beyond_ci
 def test_a_quick_report_measures_draws_and_goes_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     log, out = tmp_path / "log", tmp_path / "img"
 

@@ -11,6 +11,9 @@ from ringipam.model.address import address_text
 from sim.__main__ import main
 from sim.runs.run import REST_MS, Plan, Run
 
+pytestmark = pytest.mark.long
+
+
 SEEDS = 8
 
 
@@ -28,6 +31,7 @@ def test_a_slice_of_the_standard_campaign_finds_nothing(tmp_path: Path, capsys: 
     assert len(summary["unreached"]) <= 90, summary["unreached"]  # 3,000 seeds reach them all
 
 
+@pytest.mark.sample
 def test_run_prints_the_digest_last_and_traces_every_event(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     trace = tmp_path / "trace"
 

@@ -21,6 +21,9 @@ from sim.runs.faults import KINDS
 from sim.runs.run import Plan, Run, run
 from sim.runs.saved import load, save
 
+pytestmark = pytest.mark.long
+
+
 SAVED: dict[str, Any] = {
     "ringipam_run": 1,
     "seed": 7,
@@ -125,6 +128,7 @@ def test_a_run_with_features_is_loaded_with_its_last_faults(tmp_path: Path) -> N
     assert load(file).only == tuple(drawn)
 
 
+@pytest.mark.beyond_ci
 def test_a_saved_run_is_the_same_run_with_drawn_and_with_written_requests(tmp_path: Path) -> None:
     drawn = Run(Plan(3, hosts=3, seconds=20))
     first = drawn.complete()

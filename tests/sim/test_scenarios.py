@@ -9,7 +9,10 @@ from sim.__main__ import main
 from sim.checkers import Violation
 from sim.runs.scenarios import SCENARIOS, Scenario, play
 
+pytestmark = pytest.mark.long
 
+
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(
     "scenario",
     [pytest.param(s, id=s.name, marks=[pytest.mark.slow] if s.slow else []) for s in SCENARIOS],

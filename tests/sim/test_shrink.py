@@ -23,6 +23,9 @@ from sim.shrink.shrink import Shrunk, shrink
 from sim.shrink.trials import Failure, attempt, trials
 from tests.sim.conftest import Planting
 
+pytestmark = pytest.mark.long
+
+
 LIMIT = 100_000
 """No time limit, so that tests do not depend on the speed of the machine."""
 
@@ -51,6 +54,7 @@ def fail_if(monkeypatch: pytest.MonkeyPatch, wrong: Callable[[Run], bool]) -> No
     monkeypatch.setattr(Run, "complete", complete)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(
     ("mutant", "seed"),
     [
@@ -84,6 +88,7 @@ def test_no_request_that_is_left_can_be_left_out(plant: Planting) -> None:
         assert run(fewer).violation is None
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize(("mutant", "seed"), [("donor-keeps-what-it-grants", 0), ("rests-in-memory-only", 1)])
 def test_many_processes_come_to_what_one_comes_to_and_inherit_what_is_patched(
     plant: Planting, mutant: str, seed: int
@@ -96,6 +101,7 @@ def test_many_processes_come_to_what_one_comes_to_and_inherit_what_is_patched(
     assert many.after == one.after
 
 
+@pytest.mark.beyond_ci
 def test_many_processes_leave_the_same_faults_as_one(monkeypatch: pytest.MonkeyPatch) -> None:
     def wrong(run: Run) -> bool:
         return len(run.world.hosts) >= 3 and len({fault.kind for fault in run.faults}) >= 3
@@ -169,6 +175,7 @@ def test_if_the_seed_does_not_come_down_another_is_taken_and_told(
     assert load(tmp_path / "short").seed == 7
 
 
+@pytest.mark.beyond_ci
 def test_faults_are_made_simpler_and_stay_in_their_half() -> None:
     after = shrunk_bug("one-acceptance-is-enough", 15).after
 
@@ -245,6 +252,7 @@ def test_shrink_says_all_that_as_json(plant: Planting, tmp_path: Path, capsys: p
     assert not said["out_of_time"]
 
 
+@pytest.mark.beyond_ci
 def test_a_run_without_a_violation_is_not_shrunk(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     passing = Run(Plan(3, seconds=10, faults="none"))
     save(tmp_path / "run", passing, passing.complete())
@@ -286,6 +294,7 @@ def test_wrong_usage_exits_2(arguments: list[str], capsys: pytest.CaptureFixture
     assert capsys.readouterr().err
 
 
+@pytest.mark.beyond_ci
 def test_a_sound_core_breaks_nothing_however_much_is_left_out() -> None:
     """Not even without requests, when no ring is formed."""
     whole = Run(Plan(1))

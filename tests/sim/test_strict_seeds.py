@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.slow
 def test_thirty_strict_seeds_pass(tmp_path: Path) -> None:

@@ -16,6 +16,9 @@ from sim.play.outcome import Outcome
 from sim.play.player import Player, play
 from sim.play.reading import load
 
+pytestmark = pytest.mark.long
+
+
 DOCS = Path(__file__).parents[2] / "docs"
 SAMPLES = DOCS / "examples/simulator"
 BLOCKS = dict(re.findall(r"^```(\w+)\n(.*?)^```", (DOCS / "simulate.md").read_text(), re.MULTILINE | re.DOTALL))
@@ -69,6 +72,7 @@ def test_the_range_is_large_enough_and_half_of_it_is_not(tmp_path: Path) -> None
     assert played(half).phases[0].sides[0].refused == 0
 
 
+@pytest.mark.beyond_ci
 def test_a_zone_runs_dry_during_its_rush_as_the_page_says() -> None:
     outcome = played(SAMPLES / "zone-outage.toml")
 

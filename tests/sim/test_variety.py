@@ -24,6 +24,7 @@ def test_most_of_the_first_seeds_have_none_of_it_so_that_recorded_runs_stay() ->
     assert [seed for seed in range(8) if variety(seed) != Variety()] == [6]
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_a_small_campaign_has_been_in_every_situation_that_is_out_of_the_ordinary() -> None:
     results = [run(Plan(seed, faults="rollback,wrong-removal,removal,crash")) for seed in CAMPAIGN]
@@ -32,6 +33,7 @@ def test_a_small_campaign_has_been_in_every_situation_that_is_out_of_the_ordinar
     assert {*VARIOUS} - {mark for result in results for mark in result.marks} == set()
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_a_small_campaign_has_been_in_every_situation_that_several_ranges_lead_to() -> None:
     results = [run(Plan(seed, seconds=40)) for seed in SEVERAL]

@@ -13,7 +13,7 @@ from sim.checkers.members.forgetting import OnlyDeletedIsForgotten
 from sim.play.site import Site
 from sim.world.host import Host
 
-pytestmark = pytest.mark.feature("networks")
+pytestmark = [pytest.mark.long, pytest.mark.feature("networks")]
 
 RING, LASTING = 5, ["first", "second"]
 NETWORKS_PER_HOST = 20
@@ -117,5 +117,6 @@ def test_after_a_few_hosts_a_ring_has_the_documents_and_the_steps_of_a_new_one(m
     check_years(monkeypatch, hosts=7, forget_from=40)
 
 
+@pytest.mark.beyond_ci
 def test_after_years_a_ring_has_the_documents_and_the_steps_of_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
     check_years(monkeypatch, hosts=1_000, forget_from=500)

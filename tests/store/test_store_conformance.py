@@ -59,6 +59,8 @@ from ringipam.model.address import ALL_ADDRESSES, IPV4, IPV4_END, Range, parse_a
 from ringipam.model.lease import Lease
 from ringipam.node.store.store import Store
 
+pytestmark = pytest.mark.long
+
 
 class Keeper(Protocol):
     def commit(self, changes: Sequence[Change]) -> None: ...

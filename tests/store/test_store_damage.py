@@ -29,6 +29,9 @@ from ringipam.node.store import schema
 from ringipam.node.store.store import Store
 from ringipam.node.store.tables import TABLES
 
+pytestmark = pytest.mark.long
+
+
 __all__ = ["directory"]  # the fixture
 
 

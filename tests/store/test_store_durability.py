@@ -23,6 +23,9 @@ from ringipam.errors import StoreError
 from ringipam.model.lease import Lease
 from ringipam.node.store.store import LOG_SIZE, Store
 
+pytestmark = pytest.mark.long
+
+
 SUBNET = IPv4Network("10.32.0.0/12")
 ROOT = Path(__file__).parents[2]
 

@@ -64,6 +64,7 @@ def history() -> list[Stored]:
     return states
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("ending", "file"),
     [

@@ -47,6 +47,9 @@ from ringipam.node.store.repair import repair
 from ringipam.node.store.store import Store
 from ringipam.node.store.transaction import HISTORY_ROWS_MAX
 
+pytestmark = pytest.mark.long
+
+
 __all__ = ["directory"]  # the fixture
 
 NOW = datetime(2026, 11, 21, 9, tzinfo=UTC)

@@ -18,6 +18,9 @@ from ringipam.errors import InUseError, NotFoundError, StoreError
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.runtimes.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, open_watcher
 
+pytestmark = pytest.mark.long
+
+
 # ── the end of a container ───────────────────────────────────────────────────────────────────────
 
 

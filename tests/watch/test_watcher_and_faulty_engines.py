@@ -14,6 +14,9 @@ from ringipam.api.leases import Release
 from ringipam.runtimes import apiclient
 from ringipam.runtimes.watch.watcher import CHECK_INTERVAL_S, GRACE_S, RETRY_S, open_watcher
 
+pytestmark = pytest.mark.long
+
+
 # ── missed events ────────────────────────────────────────────────────────────────────────────────
 
 

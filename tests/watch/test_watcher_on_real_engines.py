@@ -62,6 +62,7 @@ def running(engine: RealEngine, client: Client, *options: str) -> str:
     return container
 
 
+@pytest.mark.long
 def test_addresses_end_with_their_containers(engine: RealEngine, daemon: Daemon) -> None:
     with daemon.start() as client:
         until("the engine is watched", lambda: "watching the containers" in daemon.log, 60)
@@ -83,6 +84,7 @@ def test_addresses_end_with_their_containers(engine: RealEngine, daemon: Daemon)
     assert "Traceback" not in daemon.log
 
 
+@pytest.mark.long
 def test_what_happens_while_the_daemon_is_down_is_not_missed(engine: RealEngine, daemon: Daemon) -> None:
     with daemon.start() as client:
         until("the engine is watched", lambda: "watching the containers" in daemon.log, 60)
@@ -98,6 +100,7 @@ def test_what_happens_while_the_daemon_is_down_is_not_missed(engine: RealEngine,
         assert holders(client) == {STRANGER, stays}
 
 
+@pytest.mark.long
 def test_what_happens_while_the_engine_is_down_is_not_missed(engine: RealEngine, daemon: Daemon) -> None:
     with daemon.start() as client:
         until("the engine is watched", lambda: "watching the containers" in daemon.log, 60)
@@ -137,6 +140,7 @@ def test_a_claim_outlasts_a_start_of_docker_without_its_data(engine: Docker, dae
 
 
 # Podman restarts a container at once, so there is no pause that could be mistaken for its end.
+@pytest.mark.long
 @pytest.mark.parametrize("engine", [Docker], indirect=True)
 def test_a_restart_policy_keeps_the_address_however_often_it_starts_the_container(
     engine: RealEngine, daemon: Daemon

@@ -17,6 +17,8 @@ from ringipam.model.config import parse_init
 from ringipam.model.lease import ANONYMOUS, VIA, Lease
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def allocate(world: World, holder: str, interface: str = "eth0") -> Lease:
     return leased(answer(world, "h1", Allocate(holder, None, 5_000, labels={INTERFACE: interface})))

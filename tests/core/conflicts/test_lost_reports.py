@@ -13,6 +13,8 @@ from ringipam.core.wire.gossip import Ranges
 from ringipam.core.wire.leases import StoreLasting
 from ringipam.errors import NotReadyError
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("wait_ms", [375, 875, 1_375])
 def test_s34_take_drops_no_user_if_the_message_with_its_lease_is_lost(wait_ms: int) -> None:

@@ -23,6 +23,8 @@ from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.config import parse_init
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def test_an_address_in_conflict_is_not_issued_before_the_other_host_was_heard() -> None:
     """Follows docs/operations/conflicts.md: the container on h1 gets another address, the one on h2 keeps it."""

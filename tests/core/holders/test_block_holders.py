@@ -23,6 +23,8 @@ from ringipam.model.address import Cidr, Range, address_text, parse_address, par
 from ringipam.model.lease import Lease
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def block_of(world: World, host: str) -> Lease:
     found = answer(world, host, AllocateBlock("network", 28, None, 5_000))

@@ -36,6 +36,7 @@ def removed() -> World:
     return world
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "verb", [ClaimAddress("c1", ADDRESS, 24, 5_000, is_new=True), AllocateBlock("net", 30, EXCLUDED, 5_000)]
 )
@@ -48,6 +49,7 @@ def test_nothing_begins_to_use_an_excluded_address_while_the_removed_machine_may
     leased(answer(world, "h1", verb))
 
 
+@pytest.mark.long
 def test_an_excluded_address_of_a_removed_machine_is_not_issued_after_a_restart() -> None:
     world = removed()
     restart_all(world)

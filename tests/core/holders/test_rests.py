@@ -18,6 +18,8 @@ from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.address import Range, address_text, parse_cidr
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def remove_while_running(world: World, host: str) -> None:
     for other in world.hosts.keys() - {host}:

@@ -46,6 +46,7 @@ def test_clones_form_a_ring_without_anybodys_help() -> None:
     assert len({host.settings.peer for host in world.hosts.values()}) == 5
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(12))
 def test_clones_never_form_two_rings(seed: int) -> None:
     """A proposer would count a host twice if that gave one promise under two names."""

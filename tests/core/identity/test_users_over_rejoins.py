@@ -17,6 +17,9 @@ from ringipam.model.address import address_text
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
+
 HOSTS = "h1", "h2"
 
 

@@ -23,6 +23,8 @@ from sim.assembly import World
 from sim.features.machines import daemon as dhcp
 from sim.features.machines.daemon import POOL, SLOWEST_MS, SPAN, begin
 
+pytestmark = pytest.mark.long
+
 
 def next_address(world: World, host: str) -> int:
     found = answer(world, host, AddressMachine("m2", POOL, 8_000))

@@ -28,6 +28,9 @@ from ringipam.model.address import parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.plan import Plan, Pool
 
+pytestmark = pytest.mark.long
+
+
 MAC = "02:00:5e:10:00:01"
 
 

@@ -32,6 +32,9 @@ from ringipam.model.address import IPV4, Address
 from ringipam.model.lease import Lease
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
+
 BOB = "user:bob"
 
 

@@ -16,6 +16,8 @@ from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("holder", ["container", "user:bob"])
 def test_an_owner_that_was_off_while_two_rings_were_joined_issues_no_address_that_was_brought(holder: str) -> None:

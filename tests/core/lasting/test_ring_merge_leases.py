@@ -21,6 +21,8 @@ from ringipam.model.lease import RENAMED, Lease
 from ringipam.model.plan import Group, Plan, Pool
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def test_a_user_keeps_the_address() -> None:
     world, lease = two_rings()

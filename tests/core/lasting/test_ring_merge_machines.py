@@ -18,6 +18,8 @@ from ringipam.model.address import parse_address
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def look_around(world: World) -> None:
     """Do what each daemon does every few seconds."""

@@ -15,6 +15,8 @@ from ringipam.errors import NoSpaceError, NotReadyError, RequestError
 from ringipam.model.config import parse_init
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def three_rings(*dialling: str) -> World:
     """Each host has a ring of its own, and some dial h1."""

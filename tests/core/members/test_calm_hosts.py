@@ -314,6 +314,7 @@ def test_a_calm_host_counts_the_silence_of_its_daemon() -> None:
 # ── at the normal size ───────────────────────────────────────────────────────────────────────────
 
 
+@pytest.mark.beyond_ci
 def test_among_a_hundred_figures_take_7_s_a_frozen_daemon_15_s_and_a_crash_10_s() -> None:
     roster = Roster()
     world = calmed(Site(roster, roster.add(100), 1, [parse_cidr("10.32.0.0/16")], None, 1).world)

@@ -181,6 +181,7 @@ def test_the_last_free_address_of_any_share_can_be_had() -> None:
     assert len(allocate_all(world, "h1")) == 510 - 1
 
 
+@pytest.mark.long
 def test_many_hosts_leave_a_short_ring_and_large_blocks() -> None:
     world = founded("10.32.0.0/12", 3)
 
@@ -193,6 +194,7 @@ def test_many_hosts_leave_a_short_ring_and_large_blocks() -> None:
 # ── networks ──────────────────────────────────────────────────────────────────────────────────────
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("members", "size"), [(2, 512), (3, 256), (16, 64), (17, 16)])
 def test_the_first_grant_in_a_network_is_a_share(members: int, size: int) -> None:
     world = with_network(members)

@@ -15,6 +15,8 @@ from ringipam.features.machines.requests import PutMachine
 from ringipam.model.address import Cidr, address_text
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def parted(first: str, second: str) -> tuple[World, int, Stored]:
     """`first`, h3 and h4 are on one side of a partition. Also returns an address of h3, and a copy of its disk."""

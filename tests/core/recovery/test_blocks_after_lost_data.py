@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+import pytest
 from support.holders import allocate_all, lease_for
 from support.solo import ip
 from support.two_rings import give_up, two_rings
@@ -16,6 +17,9 @@ from ringipam.model.address import address_text, parse_cidr
 from ringipam.model.config import parse_init
 from ringipam.model.lease import Lease
 from sim.assembly import World
+
+pytestmark = pytest.mark.long
+
 
 BLOCK = AllocateBlock("net", 28, None, 5_000)
 

@@ -20,6 +20,8 @@ from ringipam.model.address import parse_address
 from ringipam.model.lease import STATIC, VIA
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("accident", [lost, put_back])
 @pytest.mark.parametrize("remover", ["h1", "h2"])

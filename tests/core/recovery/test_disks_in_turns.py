@@ -18,6 +18,8 @@ from ringipam.errors import InUseError, NotReadyError, RequestTimeoutError
 from ringipam.model.lease import VIA, Lease, gateway_id
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("after_ms", [0, 10_000])
 def test_a_restored_lease_is_in_doubt_once_the_former_peer_has_run_again(after_ms: int) -> None:

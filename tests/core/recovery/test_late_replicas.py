@@ -24,6 +24,8 @@ from ringipam.model.lease import TICKET, VIA, Lease
 from ringipam.model.public import NO_LABELS
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def lost_while_parted(
     disk: str, *, copied_early: bool = True, labels: Mapping[str, str] = NO_LABELS, times: int = 1

@@ -15,6 +15,8 @@ from ringipam.errors import NotFoundError, NotReadyError, RequestTimeoutError
 from ringipam.model.lease import DESCRIPTION
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def copied(world: World) -> set[str]:
     """The holders on h2 whose leases are in a replica that was complete once."""

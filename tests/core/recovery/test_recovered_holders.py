@@ -23,6 +23,9 @@ from ringipam.model.config import parse_init
 from ringipam.model.lease import TICKET, VIA, Lease
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
+
 HOUR_MS = 3_600_000
 ROUTED = RecordLease("", "routed", parse_address("10.1.0.7"), 24, "container", {TICKET: "1"})
 

@@ -139,6 +139,7 @@ def test_after_a_cut_only_the_differences_are_sent() -> None:
     assert copies_of(world, "h2")["h1"] == leases_on(world, "h2")
 
 
+@pytest.mark.long
 def test_more_leases_than_one_message_holds_are_all_copied() -> None:
     world = world_of(hosts=3, address_range="10.0.0.0/16", checked=False)
     world.hosts["h2"].settings = replace(world.hosts["h2"].settings, copies=0)
@@ -203,6 +204,7 @@ def test_a_removal_says_what_is_known_of_the_host_and_ends_its_copies() -> None:
     assert copies_of(world, "h2") == {}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(12))
 def test_after_any_history_the_copies_are_equal_to_the_leases(seed: int) -> None:
     rng = Rng(seed)

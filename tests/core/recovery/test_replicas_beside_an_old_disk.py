@@ -15,6 +15,8 @@ from ringipam.core.wire.links import Envelope, Message
 from ringipam.model.address import parse_address
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def old_disk_beside_h3(seed: int, copies: int) -> World:
     """h2 runs from an old disk, which h3 cannot tell. h1 is down, and has the replica with a forgotten lease."""

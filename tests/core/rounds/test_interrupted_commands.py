@@ -18,6 +18,9 @@ from ringipam.model.lease import Lease
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
+
 PRINTERS = Plan(pool={"printers": Pool("10.0.0.0/29", managed=False)})
 
 

@@ -79,6 +79,7 @@ def test_conflicts_shows_a_user_with_the_address_that_a_host_has_on_a_bridge_of_
     assert in_doubt(world, "h2") == (["10.0.0.9"] if is_shown else [])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 31))
 @pytest.mark.parametrize("holder", ["fixed", "claimed", "user:bob"])
 def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard_of_that(

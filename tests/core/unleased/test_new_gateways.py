@@ -22,6 +22,8 @@ from ringipam.model.lease import VIA, gateway_id, spare_id
 from ringipam.model.plan import Group, Plan, Pool
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def had(world: World, host: str, gateway: int, use: str = OWN) -> None:
     """A host has a gateway of `ptp` for some minutes, until its last container ends."""

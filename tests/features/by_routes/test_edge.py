@@ -15,7 +15,7 @@ from daemons import answer, stopped, until, warnings
 from lab import RINGIPAM, Host, Lab, leases_of, run
 from routingdaemons import Daemons
 
-pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("bird") is None, reason="needs bird")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(shutil.which("bird") is None, reason="needs bird")]
 
 PLAN = """
 [pool.edge]
@@ -143,6 +143,7 @@ def test_r5_addresses_chosen_at_the_same_moment_are_unique_and_lead_to_their_hos
     until("they are free again", lambda: not any(map(site.routed, site.hosts)), 30)
 
 
+@pytest.mark.sample
 def test_a_container_is_reached_although_ptp_adds_a_route_of_its_own(site: Site) -> None:
     first, second, _ = site.hosts
     address = allocate(first, "c1")

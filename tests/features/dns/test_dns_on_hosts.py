@@ -26,7 +26,7 @@ from libcni import Attachment, Runtime
 from machine import Machine, Site, missing, powered
 
 LACKING = missing("dig", "dnsmasq", "podman", "runc", "busybox", "iptables", "cni:ptp", "/usr/lib/podman/netavark")
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 UPSTREAM = "192.168.77.250"
 NO_ENGINE = "--docker-api", "none"
 DOMAIN = "ringipam.internal"
@@ -48,6 +48,7 @@ def neighbour(machine: Machine, address: str) -> str:
     return name
 
 
+@pytest.mark.sample
 def test_dig_finds_the_names_of_both_hosts_and_of_the_outside(site: Site, tmp_path: Path) -> None:
     h1, h2 = site.machines
     site.ranges = "10.32.0.1/16", "fd00:32::/48"

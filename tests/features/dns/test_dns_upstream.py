@@ -21,7 +21,7 @@ from daemons import until, warnings
 from machine import Machine, Running, Site, missing, powered
 
 LACKING = missing("dig", "dnsmasq", "iptables", "nft", "gcc", "musl-gcc")
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 UPSTREAM, OTHER, OTHER_ADDRESS = "192.168.77.250", "192.168.77.251", "203.0.113.7"
 DNS = "--dns", "--docker-api", "none"
 CONFIG = "/etc/docker/daemon.json"

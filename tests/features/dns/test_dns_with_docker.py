@@ -17,7 +17,11 @@ from daemons import answer, until, warnings
 from dockerlab import IMAGE, DockerLab, Host, missing, speak
 
 LACKING = missing() or ", ".join(name for name in ("dig", "dnsmasq", "iptables", "musl-gcc") if not shutil.which(name))
-pytestmark = [pytest.mark.feature("routes"), pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.feature("routes"),
+    pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}"),
+]
 UPSTREAM = "192.168.78.250"
 CONFIG = "/etc/docker/daemon.json"
 

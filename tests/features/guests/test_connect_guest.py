@@ -26,7 +26,12 @@ from ringipam.kernel.namespaces import inside
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes", "dns")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.root,
+    pytest.mark.needs("nft", "ip", "ping"),
+    pytest.mark.feature("routes", "dns"),
+]
 OURS = {"runtime": "test"}
 PLAN = {"pool": {"lan": {"cidr": "10.32.200.0/24", "managed": False}, "named": {"cidr": "10.32.201.0/24"}}}
 
@@ -59,6 +64,7 @@ def alone(tmp_path):
         yield lab.hosts[0]
 
 
+@pytest.mark.sample
 def test_guests_of_both_families_reach_each_other_between_hosts_and_reach_the_outside(lab, host):
     other, outside = lab.hosts[1:]
     web = host.client.allocate_all("web", RANGES)

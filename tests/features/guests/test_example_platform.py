@@ -12,6 +12,9 @@ from lab import Lab, run
 
 from ringipam.kernel.namespaces import inside
 
+pytestmark = pytest.mark.long
+
+
 EXAMPLE = Path(__file__).parents[3] / "docs/examples/sandbox_platform.py"
 OUTSIDE = "192.168.77.3"
 

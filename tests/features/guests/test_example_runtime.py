@@ -11,7 +11,12 @@ from lab import Lab, run
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "docs/examples/runtime.py"
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes", "dns")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.root,
+    pytest.mark.needs("nft", "ip", "ping"),
+    pytest.mark.feature("routes", "dns"),
+]
 
 
 def try_example(python, directory):
@@ -47,6 +52,7 @@ def test_sandboxes_find_each_other_and_a_restart_releases_those_that_are_gone(tm
     try_example(sys.executable, tmp_path)
 
 
+@pytest.mark.beyond_ci
 def test_installed_from_a_wheel(tmp_path):
     run(sys.executable, "-m", "uv", "build", "--wheel", "--out-dir", str(tmp_path), str(ROOT))
     (wheel,) = tmp_path.glob("*.whl")
@@ -54,6 +60,7 @@ def test_installed_from_a_wheel(tmp_path):
     try_example(installed(str(wheel), tmp_path), tmp_path)
 
 
+@pytest.mark.beyond_ci
 def test_installed_from_a_git_url(tmp_path):
     try_example(installed(f"ringipam @ git+file://{ROOT}", tmp_path), tmp_path)
 

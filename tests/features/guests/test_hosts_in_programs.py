@@ -12,7 +12,12 @@ from lab import Lab
 
 import ringipam
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes", "dns", "page")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.root,
+    pytest.mark.needs("nft", "ip", "ping"),
+    pytest.mark.feature("routes", "dns", "page"),
+]
 EVERYDAY = (
     *("allocate", "connect_guest", "release", "reconcile", "claim", "lookup", "leases", "disconnect_guest", "status"),
     *("events", "metrics"),

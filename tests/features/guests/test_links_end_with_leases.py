@@ -17,7 +17,7 @@ from ringipam.kernel import guests
 from ringipam.kernel.namespaces import inside
 from ringipam.model.guests import name_for
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes")]
 KILLED_CALLER = """
 import os, sys
 from ringipam import Client

@@ -20,7 +20,7 @@ from lab import Lab
 from ringipam import InUseError, NotReadyError, RequestError
 from ringipam.kernel.namespaces import inside
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes")]
 NOBODY = 65534
 PORT = 7
 BOOT_S = 120

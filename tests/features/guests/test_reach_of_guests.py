@@ -21,7 +21,12 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
 from release import LATEST, Release
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping", "dig"), pytest.mark.feature("routes", "dns")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.root,
+    pytest.mark.needs("nft", "ip", "ping", "dig"),
+    pytest.mark.feature("routes", "dns"),
+]
 PORT = 8080
 OUTSIDE = {"192.168.77.3", "fd77::3", "198.51.100.1"}
 METADATA = {"169.254.169.254", "100.100.100.200", "168.63.129.16", "fd00:ec2::254"}

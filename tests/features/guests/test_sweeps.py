@@ -16,7 +16,7 @@ from ringipam.kernel import conntrack
 from ringipam.kernel.namespaces import inside
 from ringipam.model.address import address_text, parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip"), pytest.mark.feature("routes")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("nft", "ip"), pytest.mark.feature("routes")]
 PLUGINS = Path("/usr/lib/cni")
 POOLS = {"four": {"cidr": "10.32.9.0/30", "exclude": ["10.32.9.2"]}}
 ONLY = "10.32.9.1"

@@ -25,6 +25,8 @@ from ringipam.features.importing.found import Choices
 from ringipam.features.importing.transfer import look_at
 from ringipam.node.boot_id import BOOT_ID, boot_id
 
+pytestmark = pytest.mark.long
+
 
 def held(client: Client) -> set[tuple[object, ...]]:
     leases = client.leases(cluster=True)

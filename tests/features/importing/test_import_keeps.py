@@ -3,6 +3,7 @@
 import time
 from pathlib import Path
 
+import pytest
 from import_samples import Launch
 from ports import free_port
 from running import Run
@@ -10,6 +11,8 @@ from running import Run
 from ringipam.api.leases import Allocate, Leased, Release
 from ringipam.features.importing.ground import Keep
 from sim.assembly import World
+
+pytestmark = pytest.mark.long
 
 
 def test_a_late_release_does_not_end_a_lease_that_was_kept() -> None:

@@ -10,7 +10,7 @@ import pytest
 from import_previews import addresses, notes, planned, proposed, saved
 from running import Run
 
-pytestmark = pytest.mark.usefixtures("empty")
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("empty")]
 
 
 def ids(plan) -> list[str]:

@@ -14,6 +14,8 @@ from running import Run
 
 from ringipam import Client, Lease
 
+pytestmark = pytest.mark.long
+
 
 def test_undoing_keeps_what_was_claimed_while_the_question_was_open(
     launch: Launch, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

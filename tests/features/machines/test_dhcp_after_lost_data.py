@@ -16,6 +16,7 @@ from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, se
 from ringipam.features.machines.dnsmasq import find_readers
 
 pytestmark = [
+    pytest.mark.beyond_ci,
     pytest.mark.root,
     pytest.mark.skipif(not Path("/usr/sbin/dnsmasq").exists(), reason="needs dnsmasq (dnsmasq-base)"),
 ]

@@ -18,6 +18,7 @@ from lab import RINGIPAM, Host, Lab, entering, run
 from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, serving, told
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.skipif(not Path("/usr/sbin/dnsmasq").exists(), reason="needs dnsmasq (dnsmasq-base)"),
     pytest.mark.skipif(not shutil.which("dhclient", path="/sbin:/usr/sbin"), reason="needs dhclient (isc-dhcp-client)"),
@@ -54,6 +55,7 @@ def test_a_server_does_not_refuse_a_client_that_has_chosen_another_one(site: Lab
     assert nic.answers_to_choice(site.hosts[0].address, address) == [address]
 
 
+@pytest.mark.sample
 def test_a_machine_also_gets_its_router_and_name_server(site: Lab) -> None:
     nic = Nic(site.hosts[0])
     machine(site.hosts[2], "add", "options", "--mac", nic.mac)

@@ -17,6 +17,7 @@ from debians import DOCKER_28, MARKS, OUTSIDE, Debian, Hosts, build_package, exa
 from nginx_image import add_nginx_image
 
 pytestmark = [
+    pytest.mark.beyond_ci,
     *MARKS,
     pytest.mark.feature("setup", "routes", "dns"),
     pytest.mark.skipif(not shutil.which("nginx"), reason="needs nginx"),

@@ -8,7 +8,7 @@ from daemons import until
 from docker_boxes import MARKS, Pair, box_of, docker_hosts, ringipam, start, view
 from lab import run
 
-pytestmark = MARKS
+pytestmark = [pytest.mark.long, *MARKS]
 ALIAS = "--network-alias", "db"
 CHOSEN = "10.32.200.0/24"
 Boxes = dict[str, Box]

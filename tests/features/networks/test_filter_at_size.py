@@ -49,6 +49,7 @@ def test_a_network_comes_and_goes_without_a_new_table_and_a_lost_element_comes_b
             until("the element is back", lambda: "10.32.1.0 . 10.32.1.0" in listed(host), WAIT_S)
 
 
+@pytest.mark.long
 @pytest.mark.feature("tenants")
 def test_the_largest_plan_is_applied_filtered_shown_and_exported(tmp_path: Path) -> None:
     subnets = {f"customer-{number}": f"10.{32 + number // 256}.{number % 256}.0/25" for number in range(POOLS_MAX)}

@@ -20,6 +20,9 @@ from ringipam.kernel.namespaces import inside
 from ringipam.kernel.own_table import OwnTable
 from ringipam.model.address import number_of
 
+pytestmark = pytest.mark.long
+
+
 HOSTS = 1, 2, 3
 SUBNETS = [*list(ip_network(RANGES[0]).subnets(4))[:5], *list(ip_network(RANGES[1]).subnets(2))]
 

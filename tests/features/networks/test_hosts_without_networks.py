@@ -4,6 +4,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
 from boxes import WAIT_S
 from docker_boxes import MARKS, Host, docker_hosts, ringipam, start, view
 
@@ -11,7 +12,7 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
 from daemons import until
 
-pytestmark = MARKS
+pytestmark = [pytest.mark.long, *MARKS]
 SHOP = "10.32.16.0/24"
 ROUTES_AND_BRIDGES = (
     "ip route; ip rule; grep . /proc/sys/net/ipv4/conf/*/proxy_arp /proc/sys/net/ipv4/neigh/*/proxy_delay"

@@ -11,7 +11,12 @@ from lab import RINGIPAM, Lab, entering, run
 from ringipam import Client
 from ringipam.kernel.namespaces import add_namespace, inside
 
-pytestmark = [pytest.mark.root, pytest.mark.needs("nft", "ip", "ping"), pytest.mark.feature("routes", "guests")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.root,
+    pytest.mark.needs("nft", "ip", "ping"),
+    pytest.mark.feature("routes", "guests"),
+]
 RANGES = "10.32.0.0/16", "fd00:32::/48"
 
 

@@ -11,7 +11,7 @@ from daemons import until
 from docker_boxes import MARKS, CommandError, Pair, await_network, box_of, docker_hosts, ringipam, speak, start
 from lab import run
 
-pytestmark = MARKS
+pytestmark = [pytest.mark.long, *MARKS]
 FRONT, MOVING = "10.32.16.0/24", "10.32.16.77"
 ALIAS = "--network-alias", "db"
 OVERLOAD = 3

@@ -7,7 +7,7 @@ import pytest
 from daemons import until
 from debians import MARKS, OUTSIDE, PODMAN_5, Debian, build_package, two_hosts
 
-pytestmark = [*MARKS, pytest.mark.feature("setup", "routes", "dns", "podman")]
+pytestmark = [pytest.mark.beyond_ci, *MARKS, pytest.mark.feature("setup", "routes", "dns", "podman")]
 WAIT_S = 90
 NETWORKS = "front", "back", "third"
 API = "/run/podman-api.sock"

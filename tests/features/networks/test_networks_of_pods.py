@@ -31,6 +31,7 @@ from machine import Machine, Site, missing, powered
 
 LACKING = missing("nsenter", "unshare", "iptables", "nft", "dig", "cni:ptp", "cni:portmap")
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.feature("routes", "dns", "pods", "tenants", "virtual"),
     pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}"),

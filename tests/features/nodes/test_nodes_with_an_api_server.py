@@ -16,7 +16,7 @@ from daemons import until, warnings
 from lab import RINGIPAM, START_S, Host, Lab, assert_no_address_twice
 
 LACKING = ", ".join(program for program in PROGRAMS if shutil.which(program) is None)
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [pytest.mark.beyond_ci, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 
 SILENT_S = 120 if os.environ.get("RINGIPAM_REAL_TIME") else 12
 PATIENCE_S = 2 * SILENT_S + 60

@@ -32,6 +32,7 @@ from playwright.sync_api import expect
 from ringipam import Client
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.root,
     pytest.mark.feature("importing"),
     pytest.mark.skipif(not CHROMIUM, reason="needs chromium"),
@@ -164,6 +165,7 @@ def test_hosts_without_a_ring_are_shown_and_status_agrees(started, loaded):
     assert (status["cluster"], status["peers"]["alive"]) == (None, 2)
 
 
+@pytest.mark.sample
 def test_the_page_shows_the_cluster(page):
     expect(page.locator("#answer-cut")).to_contain_text("All 3 hosts can be reached")
     expect(page.locator("#hosts tbody th")).to_have_text(["h1", "h2", "h3"])

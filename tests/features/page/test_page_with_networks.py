@@ -15,6 +15,7 @@ from playwright.sync_api import expect
 from tunnelling import MARKS, tunnel_lab
 
 pytestmark = [
+    pytest.mark.long,
     *MARKS,
     pytest.mark.feature("importing", "networks", "dns"),
     pytest.mark.skipif(not CHROMIUM, reason="needs chromium"),

@@ -18,7 +18,7 @@ from engines import CONTAINERS_CONF, Podman
 from machine import Machine, missing, powered
 
 LACKING = missing("podman", "runc", "busybox", "iptables", "/usr/lib/podman/netavark")
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 WITH_NETAVARK = '[network]\nnetwork_backend = "netavark"\n\n' + CONTAINERS_CONF[CONTAINERS_CONF.index("[engine]") :]
 
 
@@ -125,6 +125,7 @@ def test_what_cannot_be_done_changes_nothing(machine: Machine) -> None:
     assert "run `ringipam cni install`" in refuses(machine, "create", "web")
 
 
+@pytest.mark.sample
 def test_the_block_of_a_network_that_podman_refuses_is_released(machine: Machine) -> None:
     prepared(machine)
     machine.run("podman", "network", "create", "--subnet", "10.32.0.0/23", "mine")

@@ -23,7 +23,7 @@ from libcni import Attachment, PluginError, Runtime
 from machine import Machine, Site, missing, powered
 
 LACKING = missing("nsenter", "unshare", "iptables", "cni:ptp", "cni:portmap")
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 
 RANGE, RANGE6 = "10.32.0.0/16", "fd32::/64"
 PAGE = (Path(__file__).parents[3] / "docs/kept-addresses.md").read_text()
@@ -114,6 +114,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
         yield [Node(machine, options) for machine in site.machines]
 
 
+@pytest.mark.sample
 def test_a_pod_moves_with_both_addresses_once_its_predecessor_has_stopped(pair: list[Node]) -> None:
     one, two = pair
     old = "0123456789abcdef" * 4
@@ -195,6 +196,7 @@ def test_a_bridge_with_a_gateway_cannot_choose_by_namespace(pair: list[Node]) ->
     assert "would write" in install_ours(node.machine, "--dry-run"), "the file counts as ours, so the option can go"
 
 
+@pytest.mark.beyond_ci
 def test_the_pod_of_a_killed_host_gets_its_address_after_the_removal(site: Site) -> None:
     launch(site, PLAN)
     first, second, dead = site.machines
@@ -214,6 +216,7 @@ def test_the_pod_of_a_killed_host_gets_its_address_after_the_removal(site: Site)
     await_answer(first, address)
 
 
+@pytest.mark.beyond_ci
 @needs("podman", "runc", "conmon", "busybox")
 def test_a_podman_container_returns_on_another_host_after_others_have_exhausted_the_pool(tmp_path: Path) -> None:
     subnet = "10.32.9.0/29"
@@ -236,6 +239,7 @@ def test_a_podman_container_returns_on_another_host_after_others_have_exhausted_
         assert two.pings("other", address.partition("/")[0])
 
 
+@pytest.mark.beyond_ci
 def test_a_replaced_node_says_how_its_pod_gets_the_kept_address_again(site: Site) -> None:
     launch(site, PLAN)
     first, _, replaced = site.machines
@@ -283,6 +287,7 @@ keep.db = {pods = ["db/pg-*"], for = "1h"}
 """Room for six addresses and then for two. They lie far apart, so that different hosts own them at first."""
 
 
+@pytest.mark.beyond_ci
 def test_pools_are_tried_in_order_and_the_error_says_what_fills_them(tmp_path: Path) -> None:
     with powered(tmp_path, 2, RANGE) as site:
         launch(site, SMALL)
@@ -312,6 +317,7 @@ def test_pools_are_tried_in_order_and_the_error_says_what_fills_them(tmp_path: P
         assert_no_address_twice(site.machines)
 
 
+@pytest.mark.beyond_ci
 def test_a_kept_address_is_not_given_up_for_lack_of_a_gateway(tmp_path: Path) -> None:
     with powered(tmp_path, 2, RANGE) as site:
         launch(site, SMALL)
@@ -328,6 +334,7 @@ def test_a_kept_address_is_not_given_up_for_lack_of_a_gateway(tmp_path: Path) ->
         assert until("the pod starts", lambda: two.attempt("new"), 60) == addresses
 
 
+@pytest.mark.beyond_ci
 def test_a_gateway_of_ptp_is_given_back_and_that_of_a_bridge_stays(tmp_path: Path) -> None:
     with powered(tmp_path, 1, RANGE) as site:
         launch(site, SMALL)

@@ -20,7 +20,7 @@ from libcni import Attachment, PluginError, Runtime
 from machine import Machine, missing, powered
 
 LACKING = missing("nsenter", "unshare", "iptables", "cni:ptp", "cni:bridge", "cni:portmap")
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 
 OLD, NEW, OLD6 = "10.32.0.0/16", "10.48.0.0/16", "fd32::/64"
 

@@ -20,7 +20,7 @@ from ringipam.model.config import Config
 from ringipam.node import tls
 
 LACKING = [name for name in ("useradd", "gpasswd", "setpriv", "curl", "dnsmasq", "dig") if not shutil.which(name)]
-pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
+pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 CONFIG, SPEC = "etc/ringipam/ringipam.toml", "etc/docker/plugins/ringipam.spec"
 CONFLIST = "etc/cni/net.d/10-ringipam.conflist"
 

@@ -23,7 +23,7 @@ from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import parse_address
 
-pytestmark = [pytest.mark.root]
+pytestmark = [pytest.mark.long, pytest.mark.root]
 Make = Callable[[int], tuple[Lab, list[Installation]]]
 CONFIG, PASSWORD = "etc/ringipam/ringipam.toml", "etc/ringipam/password"
 CLOSED = "nft 'add table inet f; add chain inet f in { type filter hook input priority 0; policy drop; }'"
@@ -168,6 +168,7 @@ def test_hosts_start_one_after_the_other_without_waiting_and_setup_says_what_it_
     assert [hosts[0].json(*again)["changed"] for again in (setup, ("setup", "--dry-run"))] == [False, False]
 
 
+@pytest.mark.sample
 def test_a_host_that_a_ring_expects_does_not_begin_alone(make: Make) -> None:
     lab, (_, h2) = make(2)
     lab.hosts[0].launch("--init", "alone", "--watch", "none", h2.address)

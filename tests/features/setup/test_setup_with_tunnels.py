@@ -16,7 +16,7 @@ from ringipam.features import FEATURES
 from ringipam.features.setup.checks import is_opened
 from ringipam.kernel.wireguard import is_in_kernel
 
-pytestmark = [pytest.mark.feature("routes")]
+pytestmark = [pytest.mark.long, pytest.mark.feature("routes")]
 Hosts = tuple[Installation, Installation]
 CONFIG, CONFLIST = "etc/ringipam/ringipam.toml", "etc/cni/net.d/10-ringipam.conflist"
 DROP_IN = "etc/systemd/system/ringipam.service.d/wireguard-go.conf"

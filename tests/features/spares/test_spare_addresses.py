@@ -24,7 +24,7 @@ from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import address_text, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 ROUTER = "192.168.77.250"
 STRANGER = "192.168.77.130"
@@ -113,6 +113,7 @@ def site(all_tests: Site) -> Site:
     return all_tests
 
 
+@pytest.mark.sample
 def test_a_service_makes_an_address_active_and_another_one_replaces_it(site: Site) -> None:
     host = site.lab.hosts[0]
     address = min(site.states(host))

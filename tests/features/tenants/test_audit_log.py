@@ -22,6 +22,9 @@ from ringipam.server.api import Api
 from ringipam.server.callers import Hooks
 from ringipam.server.http import Request
 
+pytestmark = pytest.mark.long
+
+
 BEGINNING = Position(0, 0)
 
 

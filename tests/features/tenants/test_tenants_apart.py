@@ -12,6 +12,8 @@ from tenant_daemons import PLAN, SHARED, Served
 
 from ringipam import ForbiddenError, InUseError, NoSpaceError, NotFoundError, OutOfRangeError, RequestError
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):

@@ -15,6 +15,7 @@ from sim.mutants import Edit
 from sim.mutation import edited
 
 
+@pytest.mark.beyond_ci
 def test_an_address_is_up_once_in_every_state() -> None:
     result = explore(LEASES["lease"])
 
@@ -23,6 +24,7 @@ def test_an_address_is_up_once_in_every_state() -> None:
     assert result.states > 100_000
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.parametrize("world", LEASES.values(), ids=lambda world: world.name)
 def test_nothing_is_broken_a_few_steps_into_any_world(world: LeaseWorld) -> None:
     result = explore(world, depth=6)
@@ -31,6 +33,7 @@ def test_nothing_is_broken_a_few_steps_into_any_world(world: LeaseWorld) -> None
     assert (result.depth, result.exhausted) == (6, False)
 
 
+@pytest.mark.beyond_ci
 def test_a_voter_that_was_told_of_a_set_may_forget_it() -> None:
     assert explore(LEASES["voters-told"]).violation is None
 

@@ -10,7 +10,7 @@ import pytest
 from daemons import until
 from lab import RINGIPAM, Host, Lab, run
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 WEB = "192.168.77.100"
 PLAN = f'[group.web]\naddresses = ["{WEB}/24"]\nmode = "majority"\nfailback = false\ntakeover_s = 8\n'

@@ -9,11 +9,13 @@ from sim.mutants import Edit
 from sim.mutation import edited
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 9))
 def test_an_address_is_up_once_and_comes_back_after_the_faults(seed: int) -> None:
     assert run(seed).moves > 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_an_address_is_up_once_if_disks_are_slow_too(seed: int) -> None:
     assert run(seed, faults=10, slow_disks=True).moves > 0

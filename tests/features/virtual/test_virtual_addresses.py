@@ -23,7 +23,7 @@ from ringipam.kernel.neighbours import neighbours
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 WEB, FREE = "192.168.77.100", "192.168.77.101"
 PLAN = f"""

@@ -21,7 +21,7 @@ from ringipam.model.plan import Group
 from ringipam.model.tickets import new_ticket
 from ringipam.server.questions import leases_of
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 ADDRESS = parse_address("10.61.0.9")
 CLAIM = ClaimAddress("db", ADDRESS, 24, 20_000, settle_ms=1_000)

@@ -42,6 +42,8 @@ from ringipam.model.plan import Group, Plan, Pool
 from ringipam.model.tickets import Ticket, new_ticket, read_record, read_ticket
 from ringipam.server.questions import leases_of
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.root
 def test_a_host_that_has_lost_its_data_keeps_its_routes_until_it_has_its_leases_back() -> None:

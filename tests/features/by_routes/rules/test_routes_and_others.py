@@ -22,6 +22,9 @@ from ringipam.model.plan import Group, Plan, Pool
 from ringipam.model.tickets import new_ticket
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
+
 ADDRESS = parse_address("10.60.0.9")
 
 

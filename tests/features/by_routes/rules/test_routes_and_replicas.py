@@ -18,6 +18,9 @@ from ringipam.kernel.routes import PROTOCOL
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.tickets import read_record
 
+pytestmark = pytest.mark.long
+
+
 CLAIM = ClaimAddress("web", parse_address("10.60.0.9"), 25, 20_000, settle_ms=100)
 
 

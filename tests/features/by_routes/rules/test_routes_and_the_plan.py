@@ -22,7 +22,7 @@ from ringipam.model.plan import Group, Plan, Pool
 from ringipam.model.tickets import new_ticket
 from sim.assembly import World
 
-pytestmark = pytest.mark.feature("virtual")
+pytestmark = [pytest.mark.long, pytest.mark.feature("virtual")]
 
 WEB = RecordLease("", "web", parse_address("10.61.0.9"), 24, "container", {TICKET: "1"}, is_named=True)
 GROUP = Plan(group={"db": Group(("10.61.0.9/24",))})

@@ -10,7 +10,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Reconcile, Release
 from ringipam.errors import StoreError
 from ringipam.model.address import parse_cidr
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.long, pytest.mark.root]
 
 
 async def lost(world):

@@ -18,6 +18,9 @@ from ringipam.features.dns.requests import AwaitNamesWanted, ServeNames
 from sim.assembly import World
 from sim.measure.mesh import mesh
 
+pytestmark = pytest.mark.long
+
+
 DOMAIN = "weave.local"
 MANY = FLOOD_MAX + 4
 
@@ -199,6 +202,7 @@ def test_a_name_of_a_restarted_host_reaches_a_host_without_a_link_within_two_sec
     until(world, lambda: bool(lookups.addresses(name)), 2_000)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_twenty_hosts_join_forty_busy_ones_and_none_is_accused() -> None:
     """Each event takes 6 ms, as if sixty daemons shared two cores."""

@@ -19,6 +19,9 @@ from sim.assembly import World
 from sim.world.network import Weather
 from sim.world.releases import ARCHIVE, released
 
+pytestmark = pytest.mark.long
+
+
 SEEDS = int(os.environ.get("RINGIPAM_NAME_SEEDS", "6"))
 PAUSES_MS = 0, 300, 3_000, 12_000, 40_000
 """The longest pause lets hosts become calm, and subscriptions lapse."""

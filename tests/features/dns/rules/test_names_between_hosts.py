@@ -296,6 +296,7 @@ def test_ten_busy_hosts_agree_within_two_seconds() -> None:
     agree_while_containers_start(10, 3)
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_a_hundred_busy_hosts_agree_within_two_seconds() -> None:
     agree_while_containers_start(100, 32)

@@ -93,6 +93,7 @@ def test_a_new_name_costs_each_host_one_message_and_leaves_it_calm() -> None:
     assert received == dict.fromkeys(world.hosts, 4 + 1) | {"h2": 4}
 
 
+@pytest.mark.beyond_ci
 @pytest.mark.slow
 def test_among_a_hundred_hosts_only_relays_add_messages() -> None:
     """Nearly half of the pairs have no link. `-s` shows the counts."""

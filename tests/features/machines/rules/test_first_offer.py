@@ -21,6 +21,9 @@ from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
 from sim.features.machines.daemon import POOL, SPAN, Servers, begin
 
+pytestmark = pytest.mark.long
+
+
 MAC, OTHER_MAC = "02:00:5e:10:00:01", "02:00:5e:10:00:77"
 
 

@@ -15,6 +15,8 @@ from sim.assembly import World
 from sim.checkers.base import Violation
 from sim.checkers.holders.use import EachAddressHasOneUser, Use
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("holder", ["machine:m1", f"machine:m1@{OTHER}"])
 def test_a_namesake_neither_gets_the_address_of_a_brought_machine_nor_frees_it(holder: str) -> None:

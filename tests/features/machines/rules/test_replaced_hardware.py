@@ -16,6 +16,9 @@ from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
 from sim.features.machines.daemon import Servers
 
+pytestmark = pytest.mark.long
+
+
 NET = parse_cidr("10.0.0.0/27")
 THIRD = "02:00:5e:10:00:03"
 ADDRESS = AddressMachine("m1", "metal", 8_000)

@@ -23,6 +23,7 @@ def test_other_profiles_have_no_names() -> None:
     assert not list(runs(strict=False))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("edits", "found"),
     [

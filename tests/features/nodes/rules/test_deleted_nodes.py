@@ -24,6 +24,9 @@ from ringipam.features.nodes import declarations, removing
 from ringipam.model.address import parse_address
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
+
 FIRST_THREE = nodes("h1", "h2", "h3")
 
 
@@ -232,6 +235,7 @@ def test_a_lease_made_by_hand_counts_only_while_it_lasts() -> None:
     assert due(world, FIRST_THREE) == ids(world, "h4")
 
 
+@pytest.mark.sample
 def test_a_lease_made_by_hand_is_declared_also_after_a_restart_without_the_api_server() -> None:
     world = ring_of()
     restart(world, "h4")

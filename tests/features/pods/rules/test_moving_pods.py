@@ -6,6 +6,8 @@ from ringipam.core.plan.current import CurrentPlan
 from sim.commands.features import STRUCK, run_with
 from sim.features.pods.daemon import STRICT
 
+pytestmark = pytest.mark.beyond_ci
+
 
 def test_seeds_with_moves_a_partition_and_a_removal_pass_all_checkers() -> None:
     """A removal that was drawn does not strike while another loss is being repaired."""

@@ -393,6 +393,7 @@ SEEN = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.long
 @given(st.lists(SEEN, max_size=12))
 def test_whatever_happens_a_state_only_changes_to_a_neighbour(events: list[dict[str, Any]]) -> None:
     agent = Agent()
@@ -422,6 +423,7 @@ def _one_step(before: dict[int, str], after: dict[int, str]) -> dict[int, str]:
     return after
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(6))
 def test_hosts_keep_their_spare_addresses_through_random_faults(seed: int) -> None:
     run(seed)

@@ -26,6 +26,9 @@ from ringipam.model.lease import ACTIVE, SERVED_BY, STANDBY, STATE, Lease, spare
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
+
 READY = {STATE: STANDBY}
 
 

@@ -14,6 +14,9 @@ from ringipam.model.lease import STATE, spare_id
 from ringipam.model.plan import Group, Plan
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
+
 BY_MAJORITY = Group(("10.0.0.20/24",), prefer="h2", mode="majority")
 
 

@@ -14,6 +14,9 @@ from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.lease import TICKET
 from ringipam.model.plan import Group
 
+pytestmark = pytest.mark.long
+
+
 ADDRESS = ip("10.60.0.2")
 
 

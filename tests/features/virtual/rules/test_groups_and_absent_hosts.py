@@ -23,6 +23,8 @@ from ringipam.features.virtual.voters import FirstVoters
 from ringipam.model.plan import Group, Plan
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize(("name", "mode"), [("www", "majority"), ("web", "available")])
 def test_a_group_stays_up_if_it_is_changed_while_the_owner_of_its_address_is_down(name: str, mode: Mode) -> None:

@@ -17,7 +17,7 @@ from ringipam.model.address import address_text
 from ringipam.model.plan import Group, Plan, Pool
 from sim.features.spares.daemon import Interfaces
 
-pytestmark = pytest.mark.feature("spares")
+pytestmark = [pytest.mark.long, pytest.mark.feature("spares")]
 
 
 class Services(Interfaces):

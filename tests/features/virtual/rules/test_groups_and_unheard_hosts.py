@@ -22,6 +22,8 @@ from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Group, Plan, Pool
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 def test_an_address_that_is_up_in_a_new_range_is_not_granted_before_it_is_leased() -> None:
     """Its host lacks the tag of the pool, and so cannot lease it. The new owner would take it for free."""

@@ -10,6 +10,8 @@ from ringipam.api.views import ShowStatus
 from ringipam.errors import InUseError
 from ringipam.model.plan import Group, Plan
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("others", [0, 64, 200])
 def test_a_group_gets_no_address_of_a_brought_user_outside_the_ranges(others: int) -> None:

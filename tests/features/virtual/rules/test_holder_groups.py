@@ -22,6 +22,8 @@ from ringipam.model.lease import MODE, spare_id
 from ringipam.model.plan import Group, Plan, Pool
 from sim.assembly import World
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("holder", ["container", "user:ann"])
 def test_a_group_that_is_up_takes_no_address_that_somebody_has(holder: str) -> None:

@@ -23,6 +23,9 @@ from sim.assembly import World
 from sim.checkers import Violation
 from sim.mutants import applied
 
+pytestmark = pytest.mark.long
+
+
 OUTSIDE, INSIDE = "198.51.100.1", "10.0.0.200"
 Mode = Literal["majority", "available"]
 
