@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 
 import trio
@@ -76,9 +76,8 @@ def make(filled: Filled, path: Path) -> None:
         me = store.load().meta["peer"]
         if filled.tokens > 1:
             store.commit(ring(filled, me))
-        leases = _leases(filled)
-        while batch := [PutLease(lease) for lease in islice(leases, BATCH)]:
-            store.commit(batch)
+        for leases in batched(_leases(filled), BATCH):
+            store.commit([PutLease(lease) for lease in leases])
     finally:
         store.close()
 

@@ -13,7 +13,7 @@ import os
 import random
 import sys
 from collections.abc import Awaitable, Callable
-from itertools import count, pairwise
+from itertools import batched, count, pairwise
 from pathlib import Path
 from statistics import median_low
 from types import FrameType
@@ -78,8 +78,8 @@ async def measure(netlink: Netlink, ranges: int) -> dict[str, int]:
 
     starts = range(RANGE.start + BLOCK, RANGE.range.end, BLOCK)
     spans = list(pairwise([*sorted(chance.sample(starts, ranges - 1)), RANGE.range.end]))
-    for first in range(0, len(spans), RUMOUR_MAX):
-        give(*spans[first : first + RUMOUR_MAX])
+    for batch in batched(spans, RUMOUR_MAX):
+        give(*batch)
     follower = Follower(solo, netlink, {peer.partition(".")[0]: LOOPBACK for peer in peers})
     await follower.follow()
     found = {"ranges": len(list(solo.peer.ring.segments(*RANGE.range))), "routes": len(routes(netlink))}

@@ -21,6 +21,7 @@ import tempfile
 import time
 from collections import Counter
 from dataclasses import dataclass, field
+from itertools import batched
 from pathlib import Path
 from typing import Any
 
@@ -341,8 +342,7 @@ def show(rows: list[dict[str, Any]]) -> None:
     print("minute | leases | tokens | started | stopped | refused | kills | cuts | p50 / p99 ms |", end="")
     print(" RSS MiB h1 h2 h3 | database KiB | WAL KiB")
     size = max(1, math.ceil(len(rows) / ROWS))
-    for first in range(0, len(rows), size):
-        part = rows[first : first + size]
+    for part in batched(rows, size):
         last = part[-1]
         memory = [max(row["memory_kib"][host] for row in part) / 1024 for host in range(3)]
         p50 = sorted(row["p50_ms"] or 0.0 for row in part)[len(part) // 2]

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
-from itertools import chain, groupby
+from itertools import batched, chain, groupby
 from operator import itemgetter
 from pathlib import Path
 from random import SystemRandom
@@ -353,8 +353,8 @@ class Surroundings:
 def _rounds(near: Iterable[tuple[Cidr, Link]], search: Collection[int]) -> Iterator[list[tuple[Cidr, Link, list[int]]]]:
     """Yield what is searched for at the same time: up to `BATCH_MAX` addresses, of any number of networks."""
     wanted = [(place, address) for place in near for address in search if address in place[0].range]
-    for at in range(0, len(wanted), BATCH_MAX):
-        by_place = groupby(wanted[at : at + BATCH_MAX], itemgetter(0))
+    for batch in batched(wanted, BATCH_MAX):
+        by_place = groupby(batch, itemgetter(0))
         yield [(network, link, [address for _, address in pairs]) for (network, link), pairs in by_place]
 
 

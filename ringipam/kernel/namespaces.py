@@ -7,7 +7,6 @@ import re
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from functools import cache
 from pathlib import Path
 
 from ringipam.forks import hide_from_children
@@ -20,7 +19,6 @@ NAMED = NAMESPACES
 OWN = Path("/proc/thread-self/ns/net")
 MARK = "\0ringipam-mark-"
 LOCK = "\0ringipam-lock-"
-CLONE_NEWNET = 0x40000000
 MNT_DETACH = 0x2
 NO_ID = 0xFFFFFFFF
 
@@ -30,21 +28,20 @@ def inside[T](namespace: str | Path, function: Callable[[], T]) -> T:
 
     Sockets that it opens and processes that it starts stay there.
     """
-    from pyroute2 import netns
 
     def call() -> T:
         with open(NAMED / namespace, "rb") as file:
-            netns.setns(file)
+            os.setns(file, os.CLONE_NEWNET)
         return function()
 
     return in_thread(call)
 
 
 def inside_opened[T](descriptor: int, function: Callable[[], T]) -> T:
-    """Like `inside`, for the namespace with this descriptor, and without pyroute2."""
+    """Like `inside`, for the namespace with this descriptor."""
 
     def call() -> T:
-        _call("setns", descriptor, CLONE_NEWNET)
+        os.setns(descriptor, os.CLONE_NEWNET)
         return function()
 
     return in_thread(call)
@@ -89,7 +86,7 @@ def add_namespace(name: str) -> None:
     from pyroute2 import netns
 
     def call() -> None:  # `netns.create` forks, which is not safe in a program with threads
-        _call("unshare", CLONE_NEWNET)
+        os.unshare(os.CLONE_NEWNET)
         netns.attach(os.fsencode(NAMED / name), "thread-self")
 
     in_thread(call)
@@ -97,7 +94,7 @@ def add_namespace(name: str) -> None:
 
 def remove_namespace(name: str) -> None:
     """Remove the name of a network namespace, which exists until its last process has ended. Raises OSError."""
-    _call("umount2", os.fsencode(NAMED / name), MNT_DETACH)  # `netns.remove` hides why this fails
+    _unmount(NAMED / name)  # `netns.remove` hides why this fails
     (NAMED / name).unlink()
 
 
@@ -125,14 +122,8 @@ def connected_namespaces(netlink: Netlink) -> Iterator[Path]:
                     yield path
 
 
-@cache
-def _c_library() -> ctypes.CDLL:
-    return ctypes.CDLL(None, use_errno=True)
-
-
-def _call(function: str, *arguments: int | bytes) -> None:
-    """Call a function of the C library. Python has `os.unshare` only since 3.12, and no `umount`."""
-    c_function = getattr(_c_library(), function)
-    if c_function(*arguments) != 0:
+def _unmount(path: Path) -> None:
+    """Python has no function for this."""
+    if ctypes.CDLL(None, use_errno=True).umount2(os.fsencode(path), MNT_DETACH) != 0:
         code = ctypes.get_errno()
-        raise OSError(code, f"{function}: {os.strerror(code)}")
+        raise OSError(code, f"umount2: {os.strerror(code)}")

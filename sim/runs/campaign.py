@@ -17,7 +17,7 @@ from sim.runs.coverage import expected
 from sim.runs.run import Plan, Result, Run, run
 from sim.runs.saved import dump
 
-Writer = Callable[["Verdict"], None]
+type Writer = Callable[[Verdict], None]
 
 TWICE = 20
 """Every TWICE-th seed is run a second time and must give the same digest."""

@@ -1,6 +1,5 @@
 """Other programs and worker threads of a host, inside a program that handles children and namespaces in its own way."""
 
-import ctypes
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +9,6 @@ import pytest
 import trio
 
 from ringipam.kernel import programs, running
-from ringipam.kernel.namespaces import CLONE_NEWNET
 from ringipam.kernel.nftables import own_tables
 from ringipam.kernel.own_table import OwnTable
 from ringipam.kernel.programs import output_of
@@ -80,8 +78,7 @@ async def test_a_health_check_has_its_true_result(any_sigchld, line: str, reason
 
 
 def enter_a_new_namespace() -> None:
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET):
-        raise OSError(ctypes.get_errno(), "unshare")
+    os.unshare(os.CLONE_NEWNET)
 
 
 @pytest.mark.root

@@ -6,6 +6,7 @@ only one fingerprint of the ring and one of the member list. All functions here 
 """
 
 from collections.abc import Iterable
+from itertools import batched
 from typing import Protocol
 
 from ringipam.core.gossip.ringparts import RingParts
@@ -102,4 +103,4 @@ def newer_segments(ring: Ring, ranges: Ranges) -> list[Ranges]:
 
 
 def _pages(segments: list[Segment], *, answer: bool) -> list[Ranges]:
-    return [Ranges(tuple(segments[i : i + SEGMENTS_MAX]), answer) for i in range(0, len(segments), SEGMENTS_MAX)]
+    return [Ranges(page, answer) for page in batched(segments, SEGMENTS_MAX)]

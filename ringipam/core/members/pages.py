@@ -6,6 +6,7 @@ all. If a page is lost, the next comparison finds that the plans differ, and sen
 """
 
 from hashlib import blake2b
+from itertools import batched
 
 from ringipam.core.members.kinds import WITH_PLAN
 from ringipam.core.wire.gossip import Documents, DocumentVersion, Members, Page, Rumour
@@ -20,17 +21,13 @@ BATCHES_MAX = 8
 def pages_of(versions: list[DocumentVersion]) -> list[tuple[Documents, Page | None]]:
     """Divide versions into messages. Pools come first, as release 0.6 learns each page at once."""
     if len(versions) <= TOGETHER_MAX or not any(version.name.startswith(WITH_PLAN) for version in versions):
-        return [(page, None) for page in _divided(versions, TOGETHER_MAX)]
+        return [(page, None) for page in batched(versions, TOGETHER_MAX)]
     versions = sorted(versions, key=lambda version: (not version.name.startswith("pool/"), not version.content))
-    pages = _divided(versions, PLAN_TOGETHER_MAX)
+    pages = list(batched(versions, PLAN_TOGETHER_MAX))
     if len(pages) == 1:
         return [(pages[0], None)]
     batch = blake2b(repr(versions).encode(), digest_size=8).digest()
     return [(page, Page(batch, place, len(pages))) for place, page in enumerate(pages)]
-
-
-def _divided(versions: list[DocumentVersion], size: int) -> list[Documents]:
-    return [tuple(versions[at : at + size]) for at in range(0, len(versions), size)]
 
 
 class Batches[M: (Members, Rumour)]:

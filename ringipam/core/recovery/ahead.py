@@ -6,9 +6,10 @@ have put a lease from an old replica back into use, or dropped a lease whose add
 
 from collections.abc import Sequence
 from hashlib import blake2b
+from itertools import batched
 
 from ringipam.core.gossip.antientropy import segments_in
-from ringipam.core.members.gossip import CHANGES_PAGE, pages
+from ringipam.core.members.gossip import CHANGES_PAGE
 from ringipam.core.ownership.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.part import Part
 from ringipam.core.ring.fingerprint import encode_range
@@ -47,5 +48,5 @@ def tell_ahead(part: Part, asker: str, question: FindReplicas) -> None:
     for segments in segments_in(part.possession.ring, question.ranges):
         part.effects.send(asker, segments)
     lasting = [change for piece in question.ranges for change in part.register.within(*piece)]
-    for page in pages(lasting, CHANGES_PAGE):
+    for page in batched(lasting, CHANGES_PAGE):
         part.effects.send(asker, StoreLasting(number=0, segments=(), changes=page))

@@ -2,6 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import batched
 from typing import override
 
 from sortedcontainers import SortedDict
@@ -195,8 +196,7 @@ def to_ranges(addresses: Iterable[int]) -> Iterator[Range]:
 def covering_ranges(ranges: Sequence[Range], at_most: int) -> tuple[Range, ...]:
     """Cover `ranges`, which are sorted, with at most `at_most` ranges. Neighbours are joined, including their gap."""
     while len(ranges) > at_most:
-        pairs = [ranges[at : at + 2] for at in range(0, len(ranges), 2)]
-        ranges = [Range(pair[0].start, pair[-1].end) for pair in pairs]
+        ranges = [Range(pair[0].start, pair[-1].end) for pair in batched(ranges, 2)]
     return tuple(ranges)
 
 

@@ -8,11 +8,12 @@ After a round that adds a range, the coordinator withholds its part until anothe
 """
 
 from collections.abc import Sequence
+from itertools import batched
 from typing import override
 
 from ringipam.core.durable import DropRound, PutRound, Round, Stored
 from ringipam.core.exchange import REPEAT_MS
-from ringipam.core.members.gossip import CHANGES_PAGE, pages
+from ringipam.core.members.gossip import CHANGES_PAGE
 from ringipam.core.ownership.possession import RANGES_PER_MESSAGE_MAX
 from ringipam.core.part import Messages, Part
 from ringipam.core.rounds.pledges import Pledges
@@ -108,7 +109,7 @@ class Outcomes(Part):
             if peer in self.holders.machines.dhcp:
                 leases += self.register.of_machines()
             changes = (self.register.changes[lease.at] for lease in leases)
-            for page in pages([change for change in changes if change.claim.epoch == outcome.epoch], CHANGES_PAGE):
+            for page in batched([change for change in changes if change.claim.epoch == outcome.epoch], CHANGES_PAGE):
                 self.effects.send(peer, StoreLasting(number=0, segments=(), changes=page))
         self.effects.send(peer, outcome)
 

@@ -53,6 +53,8 @@ CHECK_MS = 100
 CHANGE_MS = 10_000
 """How long DHCP servers may take to learn of another MAC address."""
 
+type AboutMachine = PutMachine | AddressMachine | AssociateMachine | RemoveMachine
+
 
 def parts(peer: Peer, stored: Stored) -> list[Part]:
     notice = Notice(peer.state, stored)
@@ -82,9 +84,7 @@ class Machines(Part):
             ShowMachines: self._show,
         }
 
-    def _named[Named: (PutMachine, AddressMachine, AssociateMachine, RemoveMachine)](
-        self, handle: Callable[[int, Named], None], request: int, verb: Named
-    ) -> None:
+    def _named[V: AboutMachine](self, handle: Callable[[int, V], None], request: int, verb: V) -> None:
         """Handle a request with the name of its machine as that was added."""
         meant = holder_to_end if isinstance(verb, RemoveMachine) else holder_meant
         handle(request, replace(verb, name=meant(self, machine_id(verb.name)).removeprefix("machine:")))

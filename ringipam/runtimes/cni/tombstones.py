@@ -9,6 +9,7 @@ import os
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
+from itertools import batched
 from pathlib import Path
 
 import trio
@@ -109,9 +110,9 @@ class Tombstones:
         if names:
             await self._prepare()
         done: list[str] = []
-        for start in range(0, len(names), AT_ONCE):
+        for batch in batched(names, AT_ONCE):
             async with trio.open_nursery() as nursery:
-                for name in names[start : start + AT_ONCE]:
+                for name in batch:
                     nursery.start_soon(self._replay_one, name, done)
         if done:
             await trio.to_thread.run_sync(self._remove, done)

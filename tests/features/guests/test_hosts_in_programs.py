@@ -312,10 +312,10 @@ def test_the_filter_is_in_the_hosts_namespace_although_the_program_has_moved_tri
 
     host.output_of(
         """
-        import ctypes, threading, trio
+        import threading, trio
 
         def move(together):
-            ctypes.CDLL(None).setns(os.open(f"/run/netns/{sys.argv[1]}", os.O_RDONLY), 0)
+            os.setns(os.open(f"/run/netns/{sys.argv[1]}", os.O_RDONLY), 0)
             together.wait()
 
         async def main():

@@ -1,6 +1,6 @@
 """Nodes whose addresses are unique by routes, in a network namespace."""
 
-import ctypes
+import os
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -27,7 +27,6 @@ from ringipam.model.plan import Plan, Pool
 from ringipam.model.tickets import Ticket
 from sim.assembly import World
 
-CLONE_NEWNET = 0x40000000
 LOOPBACK = 1
 BIRD = 12
 """The protocol number of its routes."""
@@ -86,8 +85,7 @@ def in_own_network(play: Callable[[], Awaitable[None]]) -> None:
         return function(*arguments)
 
     def run() -> None:
-        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET):
-            raise OSError(ctypes.get_errno(), "unshare")
+        os.unshare(os.CLONE_NEWNET)
         run_ip("link set lo up", "address add 10.99.0.1/24 dev lo")  # otherwise it has no routing table
         trio.run(play, clock=MockClock(autojump_threshold=0))
 

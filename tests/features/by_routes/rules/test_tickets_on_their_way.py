@@ -1,13 +1,12 @@
 """Other hosts always see a ticket of the host that has won an address (docs/edge.md, "How two hosts decide")."""
 
-import ctypes
+import os
 from contextlib import suppress
 
 import pytest
 import trio
 from routed_nodes import (
     BIRD,
-    CLONE_NEWNET,
     LOOPBACK,
     daemon,
     flush,
@@ -62,7 +61,7 @@ def test_one_host_keeps_an_address_although_a_deletion_overtakes_a_new_ticket() 
         world = site()
         async with daemon(world, "h1") as first:
             await trio.sleep(0.1)
-            assert ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0  # the sockets of the first host stay where they are
+            os.unshare(os.CLONE_NEWNET)  # the sockets of the first host stay where they are
             run_ip("link set lo up", "address add 10.99.0.2/24 dev lo")
             async with daemon(world, "h2") as second, trio.open_nursery() as nursery:
                 await trio.sleep(0.1)
