@@ -53,7 +53,6 @@ async def instructions(function: Callable[[], Awaitable[None]]) -> int:
         return traced
 
     before = sys.gettrace()
-    sys._getframe().f_trace_opcodes = True  # Python 3.12 needs one such frame beforehand
     sys.settrace(traced)
     try:
         await function()
