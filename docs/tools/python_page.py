@@ -3,6 +3,7 @@
 import ast
 import inspect
 import re
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Any
@@ -68,7 +69,7 @@ def _callable(name: str, function: Callable[..., Any]) -> Iterator[str]:
 
 
 def _signature(name: str, function: Callable[..., Any]) -> str:
-    shape = inspect.signature(function)
+    shape = inspect.signature(function, annotation_format=Format.STRING)
     parameters = []
     for parameter in shape.parameters.values():
         if parameter.kind is parameter.KEYWORD_ONLY and "*" not in parameters:
