@@ -11,14 +11,17 @@ from typing import Any
 
 HERE = Path(__file__).parent
 SOURCE = "source.tar.xz"
+PROMISED = "promised"
+"""The folder of a release for its data in format 3: those of hosts that have promised a floor."""
 
 
 class Release:
-    """A release, named by the first seven digits of its commit."""
+    """A release, named by the first seven digits of its commit. `has_promised` chooses the format of its data."""
 
-    def __init__(self, commit: str, into: Path) -> None:
+    def __init__(self, commit: str, into: Path, *, has_promised: bool = False) -> None:
         self.commit = commit
         self.folder = HERE / commit
+        self.data_folder = self.folder / PROMISED if has_promised else self.folder
         self._into = into
 
     @cached_property
@@ -37,15 +40,15 @@ class Release:
     @cached_property
     def data(self) -> Path:
         """The unpacked data directories that this release has written, in a folder for each host. See write_data.py."""
-        path = self._into / f"data-{self.commit}"
-        with tarfile.open(self.folder / "data.tar.xz") as archive:
+        path = self._into / f"data-{self.data_folder.name}"
+        with tarfile.open(self.data_folder / "data.tar.xz") as archive:
             archive.extractall(path, filter="data")
         return path
 
     @property
     def expected(self) -> dict[str, Any]:
         """What this release shows of each host in `data`."""
-        hosts: dict[str, Any] = json.loads((self.folder / "expected.json").read_text())["hosts"]
+        hosts: dict[str, Any] = json.loads((self.data_folder / "expected.json").read_text())["hosts"]
         return hosts
 
     @property
@@ -61,6 +64,8 @@ class Release:
 
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/data.tar.xz"))
 """The commits of all releases."""
+WITH_A_PROMISE = sorted(path.parents[1].name for path in HERE.glob(f"*/{PROMISED}/data.tar.xz"))
+"""The releases that also have data in format 3."""
 FIRST = "a8de303"
 """Release 0.1. Its source stays, as the tests of its migration run it."""
 LATEST = "b628850"

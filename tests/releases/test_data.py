@@ -17,11 +17,12 @@ from typing import Any
 import pytest
 from daemons import until
 from lab import run
-from release import FIRST, HERE, LATEST, RELEASES, Release
+from release import FIRST, HERE, LATEST, RELEASES, WITH_A_PROMISE, Release
 from support.releases import with_features
-from write_data import WITH_ROUTES, Host, ask, running, schema
+from write_data import ADOPTED, MANY_POOLS, MOVE_GUEST, WITH_ROUTES, Host, ask, has_floor, running, schema
 
 from ringipam.core.members.forgetting import POOLS_MIN
+from ringipam.node.store.schema import AFTER_PROMISE
 
 pytestmark = pytest.mark.long
 
@@ -30,6 +31,7 @@ TODAY = (sys.executable, "-m", "ringipam")
 WITHOUT_MIGRATION = [commit for commit in RELEASES if commit != FIRST]
 """test_migration.py has the data of the first release."""
 WITH_A_TUNNEL = [commit for commit in RELEASES if WITH_ROUTES in Release(commit, Path()).expected]
+in_both_formats = pytest.mark.parametrize("has_promised", [False, True], ids=["format 2", "format 3"])
 
 
 def free_endpoints(count: int) -> list[str]:
@@ -118,6 +120,59 @@ def test_the_data_of_a_release_open_whole(tmp_path: Path, commit: str) -> None:
 
     with running(hosts):
         compare(hosts, release)
+
+
+@pytest.mark.parametrize("commit", with_features(WITH_A_PROMISE))
+def test_the_data_of_a_ring_with_a_floor_open_whole(tmp_path: Path, commit: str) -> None:
+    release = Release(commit, tmp_path, has_promised=True)
+    hosts = hosts_of(release, TODAY)
+    assert {schema(host.data) for host in hosts} == {AFTER_PROMISE}
+
+    with running(hosts):
+        compare(hosts, release)
+        assert hosts[1].cli("allocate", "new", "--pool", f"p{MANY_POOLS - 1}").endswith("/28")
+
+    assert all(has_floor(host.data) for host in hosts)
+
+
+@in_both_formats
+@pytest.mark.parametrize("commit", with_features(WITH_A_PROMISE))
+def test_an_adopted_claim_stays_with_its_holder(tmp_path: Path, commit: str, has_promised: bool) -> None:
+    release = Release(commit, tmp_path, has_promised=has_promised)
+    hosts = hosts_of(release, TODAY)
+
+    with running(hosts):
+        until("all hosts are ready", lambda: all(host.is_ready(len(hosts) - 1) for host in hosts), 60)
+        (lease,) = hosts[1].json("list", "--cluster", "--label", "ringipam.adopted=h4")["leases"]
+        address = f"{lease['address']}/{lease['prefix_len']}"
+        with pytest.raises(AssertionError, match=f"in use by {ADOPTED}"):
+            hosts[1].cli("claim", "other", address)
+        assert hosts[1].cli("claim", ADOPTED, address) == address
+
+
+@pytest.mark.root
+@pytest.mark.needs("nft")
+@in_both_formats
+@pytest.mark.parametrize("commit", with_features(WITH_A_PROMISE))
+def test_a_guest_that_has_moved_is_connected_without_its_first_host(
+    tmp_path: Path, commit: str, has_promised: bool, inside: tuple[str, ...]
+) -> None:
+    """A further move would need h1, which owns the address."""
+    release = Release(commit, tmp_path, has_promised=has_promised)
+    _, h2, h3 = hosts_of(release, (*inside, *TODAY))
+    with running([h2]):
+        try:
+            h3.start("--routes", "direct")
+            until("h3 answers", h3.answers, 60)
+            until("h3 is ready", lambda: h3.is_ready(1), 60)
+
+            done = subprocess.run(
+                [*inside, sys.executable, "-c", MOVE_GUEST, h3.socket], capture_output=True, text=True, check=False
+            )
+        finally:
+            h3.kill()
+
+    assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.sample

@@ -16,34 +16,8 @@ from surface import CONFIGURATION, DOCKER, Surface, lost
 pytestmark = pytest.mark.long
 
 
-VIEWS = ("status", "ring", "peers", "conflicts")
-WITH_IPV6 = (*(f"GET /v1/{view}" for view in VIEWS), "POST /v1/leave", "POST /v1/rejoin", "DELETE /v1/peers/{}")
-REMOVED = {
-    "ringipam launch --iprange6",
-    "ringipam launch --subnet6",
-    *(f"ringipam {view} --ipv6" for view in VIEWS[1:]),
-    *(f"{CONFIGURATION} {name}" for name in ("iprange6", "subnet6")),
-    *(f"GET /v1/{view}?family=" for view in VIEWS),
-    *(f"GET /v1/{view} answers 200 with application/json.universe" for view in ("status", "ring")),
-    *(f"{request} answers 200 with application/json.ipv6" for request in WITH_IPV6),
-    "GET /v1/map answers 200 with application/json.uncounted",
-    "ringipam.DualStack",
-    "ringipam.open_dual_stack",
-    *(f"ringipam.Config({name}=)" for name in ("iprange6", "subnet6")),
-    "ringipam.Config(argument 37 is iprange6)",
-    "ringipam.Config(argument 38 is subnet6)",
-    *(f"ringipam.Config.{name}" for name in ("iprange6", "subnet6", "universe", "universes", "of_family")),
-    *(f"ringipam.Node.{name}" for name in ("node", "notices", "warnings", "look_for_strays", "answered")),
-    *(
-        f"{kind}.{view}({parameter})"
-        for kind in ("ringipam.Node", "ringipam.Client", "ringipam.AsyncClient", "ringipam_sim.Host")
-        for view in VIEWS[1:]
-        for parameter in ("family=", "argument 1 is family")
-    ),
-}
+REMOVED: set[str] = set()
 """What was removed on purpose. The changelog gives the replacements. Empty this set after a release."""
-ALWAYS_REFUSED = "`ringipam_sim.Host.connect_guest", "`ringipam_sim.Host.disconnect_guest"
-"""In the release before, these took any arguments and only raised. Empty this too after a release."""
 
 
 @pytest.fixture(scope="module")
@@ -66,7 +40,7 @@ def surfaces(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Surface]:
 @pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "importing", "setup", "page")
 @pytest.mark.parametrize("release", with_features([LATEST]))
 def test_programs_find_all_that_was_not_removed_on_purpose(surfaces: dict[str, Surface], release: str) -> None:
-    losses = {loss for loss in lost(surfaces[release], surfaces["today"]) if not loss.startswith(ALWAYS_REFUSED)}
+    losses = set(lost(surfaces[release], surfaces["today"]))
 
     assert losses == {f"`{name}` is gone" for name in REMOVED}
 

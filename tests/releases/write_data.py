@@ -1,12 +1,14 @@
 """Writes the small data directories of a release, with daemons of that release: `write_data.py COMMIT`.
 
 The result is COMMIT/data.tar.xz, with a folder for each host, and COMMIT/expected.json, which says what that release
-itself shows of them. The hosts know each other by addresses in 127.32.0.0/24, where nobody listens later. A test gives
-them new endpoints, so that several tests can run at once.
+itself shows of them. COMMIT/promised has both files for the same ring at a later time, when it has raised its floor.
+
+The hosts know each other by addresses in 127.32.0.0/24, where nobody listens later. A test gives them new endpoints, so
+that several tests can run at once.
 """
 
-import ctypes
 import json
+import os
 import socket
 import sqlite3
 import subprocess
@@ -20,7 +22,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-from release import Release
+from release import PROMISED, Release
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
 
@@ -283,15 +285,19 @@ def _lease_all_classes(host: Host, other: str) -> None:
     docker_block(host)
 
 
-def _three_hosts(release: Release, directory: Path) -> View:
-    """Three hosts with one ring for both families, and a plan."""
-    excluded = ("10.32.0.3", "10.32.0.6", "fd00:32::3", "fd00:32::6")
-    options = ("--iprange", "10.32.0.0/20", "--iprange", "fd00:32::/64", "--exclude", *excluded, "--routes", "off")
-    tags = ("core", "edge", "core")
-    hosts = [
-        Host(release.program, directory, f"h{number + 1}", *endpoints(number), options=(*options, "--tag", tag))
-        for number, tag in enumerate(tags)
+EXCLUDED = ("10.32.0.3", "10.32.0.6", "fd00:32::3", "fd00:32::6")
+OPTIONS = ("--iprange", "10.32.0.0/20", "--iprange", "fd00:32::/64", "--exclude", *EXCLUDED, "--routes", "off")
+
+
+def _three_hosts(release: Release, directory: Path) -> list[Host]:
+    return [
+        Host(release.program, directory, f"h{number + 1}", *endpoints(number), options=(*OPTIONS, "--tag", tag))
+        for number, tag in enumerate(("core", "edge", "core"))
     ]
+
+
+def _fill(release: Release, hosts: Sequence[Host], directory: Path) -> View:
+    """Form one ring for both families, with a plan."""
     plan = directory / "plan.toml"
     plan.write_text(PLAN)
     with running(hosts):
@@ -307,12 +313,17 @@ def _three_hosts(release: Release, directory: Path) -> View:
         user = hosts[0].cli("lookup", "--user", "h1-user").split()[0].partition("/")[0]
         hosts[2].cli("machine", "attach", "h2-machine", user)
         _share_and_close(hosts)
-        _add_network_and_tunnels(hosts)
+        _add_network_and_tunnels(release, hosts)
+        _adopt_a_claim(release, hosts, directory)
         settle(hosts)
         for host in hosts:
             for address in host.cli("lookup", f"{host.name}-c1").split():
                 host.release(f"{host.name}-c1", address.partition("/")[0])
-        return {host.name: {**_shown(host), "views": _views(host)} for host in hosts}
+        return _shown_by_all(hosts)
+
+
+def _shown_by_all(hosts: Sequence[Host]) -> View:
+    return {host.name: {**_shown(host), "views": _views(host)} for host in hosts}
 
 
 def _shown(host: Host) -> View:
@@ -363,6 +374,12 @@ for = "365d"
 [namespaces.team]
 match = ["team-*"]
 pools = ["team"]
+
+[docker.networks]
+apart = false
+
+[all.tenants]
+apart = false
 """
 DRAINING, RETIRED, RESTORED = "10.48.0.0/24", "10.49.0.0/24", "10.50.0.0/24"
 VIEWS = (
@@ -430,7 +447,6 @@ def _share_and_close(hosts: Sequence[Host]) -> None:
 
 # ── a network, tunnels and a guest ────────────────────────────────────────────────────────────────
 
-NEW_NETWORK_NAMESPACE = 0x40000000
 WITH_ROUTES = "routing"
 """The name of the host that keeps routes, which is in a ring of its own."""
 STORED_FIELDS = {"/v1/networks": "networks", "/v1/tunnels": "state"}
@@ -439,7 +455,9 @@ STORED_FIELDS = {"/v1/networks": "networks", "/v1/tunnels": "state"}
 
 def _leave_the_machines_network() -> None:
     """Move this process into a network namespace of its own. That needs root."""
-    if ctypes.CDLL(None).unshare(NEW_NETWORK_NAMESPACE):
+    try:
+        os.unshare(os.CLONE_NEWNET)
+    except PermissionError:
         sys.exit("write_data.py: the data of this release need root")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
@@ -451,13 +469,28 @@ def _restart(host: Host, hosts: Sequence[Host], *options: str) -> None:
     until("all hosts are ready", lambda: all(other.is_ready(len(hosts) - 1) for other in hosts), WAIT_S)
 
 
-def _add_network_and_tunnels(hosts: Sequence[Host]) -> None:
-    """For a while, the last host keeps routes. So it can lease an address in a network."""
+MOVED = "machine:moved"
+"""The id of a guest that h1 has issued, and that has moved to h3."""
+MOVE_GUEST = f"""
+import sys
+from ringipam import Client
+
+with Client(sys.argv[1]) as client:
+    leases = client.lookup("{MOVED}")
+    client.connect_guest(leases, tap=True)
+    client.disconnect_guest(leases)
+"""
+
+
+def _add_network_and_tunnels(release: Release, hosts: Sequence[Host]) -> None:
+    """For a while, the last host keeps routes. So it can lease an address in a network, and a guest can move to it."""
     routing = hosts[-1]
+    hosts[0].cli("allocate", MOVED)
     _restart(routing, hosts, "--routes", "direct")
     routing.cli("range", "add", "10.56.0.0/22", "--yes")
     routing.cli("network", "create", "staging", "--subnet", "10.56.1.0/24")
     routing.cli("allocate", "staged", "--pool", "staging")
+    subprocess.run([sys.executable, "-P", "-c", MOVE_GUEST, routing.socket], env=release.environment, check=True)
     routing.cli("tunnels", "on", "--force", "--timeout", "5")
     until("the tunnel has its addresses", lambda: len(routing.json("tunnels")["addresses"]) == 2, WAIT_S)
     _restart(routing, hosts)
@@ -491,9 +524,65 @@ def _host_with_routes(release: Release, directory: Path) -> View:
     return {host.name: shown}
 
 
-def write_latest(release: Release, directory: Path) -> View:
+# ── an adopted claim, and the floor ───────────────────────────────────────────────────────────────
+
+ADOPTED = "scanner"
+"""The id of a claim that h4 has made, and that h1 has adopted."""
+MANY_POOLS = 260
+"""More than a ring without a floor has room for."""
+
+
+def _adopt_a_claim(release: Release, hosts: Sequence[Host], directory: Path) -> None:
+    """A fourth host claims an address, dies, and is removed."""
+
+    def is_copied() -> bool:
+        (target,) = hosts[0].json("remove-peer", fourth.name, "--dry-run")["hosts"]
+        return bool(target["leases"])
+
+    options = (*OPTIONS, "--init", "observer")
+    fourth = Host(release.program, directory, "h4", "127.32.0.5:6783", *endpoints(0), options=options)
+    with running([fourth]):
+        until("h4 has joined", lambda: fourth.is_ready(len(hosts)), WAIT_S)
+        fourth.cli("claim", ADOPTED, "10.40.3.20/22", "--description", "second floor")
+        until("the claim has a copy", is_copied, WAIT_S)
+    until("h4 is missed", lambda: all(host.is_ready(len(hosts) - 1) for host in hosts), WAIT_S)
+    removal = hosts[0].json("remove-peer", fourth.name, "--off", "--yes")
+    assert [lease["id"] for lease in removal["adopted"]] == [ADOPTED]
+
+
+def has_floor(data: Path) -> bool:
+    """Return whether a host has raised its floor, and so has forgotten its deletions."""
+    with closing(sqlite3.connect(data / "ringipam.db")) as db:
+        return db.execute("SELECT 1 FROM meta WHERE key = 'floor'").fetchone() is not None
+
+
+def many_pools(count: int, prefix: str = "10.64") -> str:
+    """Return a plan with pools of 16 addresses, which fill the range `prefix`.0.0/16 from its start."""
+    subnets = (f"{prefix}.{number // 16}.{number % 16 * 16}/28" for number in range(count))
+    return "".join(f'[pool.p{number}]\ncidr = "{subnet}"\n' for number, subnet in enumerate(subnets))
+
+
+def _raise_the_floor(hosts: Sequence[Host], directory: Path) -> View:
+    """Add so many pools that the hosts promise a floor. They forget what was deleted before."""
+    plan = directory / "many.toml"
+    plan.write_text(many_pools(MANY_POOLS))
+    with running(hosts):
+        until("all hosts are ready", lambda: all(host.is_ready(len(hosts) - 1) for host in hosts), WAIT_S)
+        hosts[0].cli("range", "add", "10.64.0.0/16", "--yes")
+        hosts[0].cli("apply", str(plan), "--merge", "--yes")
+        until("all hosts have the floor", lambda: all(has_floor(host.data) for host in hosts), WAIT_S)
+        hosts[0].cli("allocate", "in-the-last-pool", "--pool", f"p{MANY_POOLS - 1}")
+        settle(hosts)
+        return _shown_by_all(hosts)
+
+
+def write_latest(release: Release, directory: Path) -> None:
     _leave_the_machines_network()
-    return _three_hosts(release, directory) | _host_with_routes(release, directory)
+    with_routes = _host_with_routes(release, directory)
+    _leave_the_machines_network()  # that host has left its guest's link
+    hosts = _three_hosts(release, directory)
+    _store(release.folder, directory, _fill(release, hosts, directory) | with_routes)
+    _store(release.folder / PROMISED, directory, _raise_the_floor(hosts, directory))
 
 
 # ── all releases ─────────────────────────────────────────────────────────────────────────────────
@@ -520,18 +609,23 @@ def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     return entry
 
 
+def _store(folder: Path, directory: Path, hosts: View) -> None:
+    """Store the data of these hosts, and what they have shown."""
+    folder.mkdir(exist_ok=True)
+    with tarfile.open(folder / "data.tar.xz", "w:xz") as archive:
+        for name in hosts:
+            archive.add(directory / name, name, filter=_anonymous)
+    text = json.dumps({"hosts": hosts}, indent=1, ensure_ascii=False)
+    (folder / "expected.json").write_text(f"{text}\n")
+
+
 def write(commit: str) -> None:
     """Write the data of a release into its folder."""
     with tempfile.TemporaryDirectory(prefix="ri") as temporary:
         directory = Path(temporary)
         release = Release(commit, directory)
-        hosts = write_latest(release, directory)
+        write_latest(release, directory)
         record_greeting(release, directory)
-        with tarfile.open(release.folder / "data.tar.xz", "w:xz") as archive:
-            for name in hosts:
-                archive.add(directory / name, name, filter=_anonymous)
-        text = json.dumps({"hosts": hosts}, indent=1, ensure_ascii=False)
-        (release.folder / "expected.json").write_text(f"{text}\n")
 
 
 if __name__ == "__main__":

@@ -5,7 +5,8 @@ from collections.abc import Iterable
 import pytest
 
 OF_0_4 = ("podman", "dns", "pods", "nodes", "retiring", "tenants", "names")
-ADDED = {"aa07e0e": OF_0_4, "f61d392": (*OF_0_4, "networks"), "b628850": (*OF_0_4, "networks", "guests")}
+OF_0_6 = (*OF_0_4, "networks", "guests")
+ADDED = {"aa07e0e": OF_0_4, "f61d392": (*OF_0_4, "networks"), "b628850": OF_0_6, "fcde781": (*OF_0_6, "sources")}
 
 
 def with_features(commits: Iterable[str]) -> list[object]:

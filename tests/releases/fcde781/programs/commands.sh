@@ -130,6 +130,8 @@ ringipam network create staging --size 24 --json | grep -q '"changed": true'
 ringipam network create staging --size 24 --json | grep -q '"changed": false'
 ringipam network list | grep -q staging
 ringipam network remove staging
+ringipam network create both --size 24 --ipv6 --json | grep -q both.v6
+ringipam network remove both
 ringipam tunnels --json | grep -q '"state": "off"'
 ringipam tunnels off
 ringipam release nobody --if-needed

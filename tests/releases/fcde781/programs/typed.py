@@ -3,6 +3,7 @@
 import asyncio
 import pickle
 from ipaddress import ip_address, ip_network
+from typing import Literal
 
 from ringipam import ArgumentTypeError, AsyncClient, Client, ForbiddenError, InUseError, Lease, RingIpamError
 from ringipam.results import KeptDict, LeasedNamesDict, SharedTokenDict, StatusDict, UsageDict
@@ -10,6 +11,10 @@ from ringipam.results import KeptDict, LeasedNamesDict, SharedTokenDict, StatusD
 
 def count(status: StatusDict) -> int:
     return status["leases"]
+
+
+def state_of(client: Client, whole: str) -> Literal["in use", "draining", "retired"]:
+    return client.left_in_range(whole)["state"]
 
 
 def use(client: Client) -> None:
@@ -32,6 +37,7 @@ def use(client: Client) -> None:
         assert isinstance(error, TypeError)
     else:
         raise AssertionError("None is an id")
+    assert state_of(client, "10.32.0.0/12") == "in use"
     assert ForbiddenError("no").code == "forbidden"
     assert client.release(web) == [web]
 

@@ -2,7 +2,7 @@
 
 import subprocess
 
-from ringipam import Config, open_host
+from ringipam import Config, InUseError, open_host
 
 OURS = {"runtime": "sandboxes"}
 
@@ -22,8 +22,18 @@ if __name__ == "__main__":
             assert (guest.addresses, guest.gateways) == ([address], ["169.254.1.1"])
         inside("web", "ping", "-c", "1", "-W", "10", "10.32.0.2")
 
+        host.connect_guest(host.lookup("web"), netns="web", reach="hosts", ports={8080: 80, "5353/udp": 53})
+        try:
+            host.connect_guest(host.lookup("db"), netns="db", ports={8080: 80})
+        except InUseError as error:
+            assert "port" in error.details
+        else:
+            raise AssertionError("two guests have one port")
+        host.connect_guest(host.lookup("db"), netns="db", reach="network")
+        inside("db", "ping", "-c", "1", "-W", "10", "10.32.0.1")
+
         machine = host.allocate("machine:vm1")
-        tap = host.connect_guest(machine, tap=True).host_interface
+        tap = host.connect_guest(machine, tap=True, owner="nobody", queues=4).host_interface
         subprocess.run(["ip", "link", "show", tap], check=True)
         host.disconnect_guest(machine)
         assert [lease.number for lease in host.lookup("machine:vm1")] == [machine.number]

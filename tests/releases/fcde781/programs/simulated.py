@@ -1,12 +1,13 @@
 """Uses the simulator: a cluster in this program, and the command that plays `deployment.toml`."""
 
+import asyncio
 import json
 import subprocess
 import sys
 from datetime import timedelta
 from pathlib import Path
 
-from ringipam import Client, DaemonUnreachableError, NoSpaceError
+from ringipam import Client, DaemonUnreachableError, InUseError, NoSpaceError
 from ringipam_sim import Cluster, Host, Violation
 
 
@@ -57,11 +58,43 @@ def come_and_go() -> None:
     assert newcomer.status()["peers"]["alive"] == 1
 
 
+def move_a_machine() -> None:
+    host1, host2, _ = Cluster(hosts=3)
+    lease = host1.allocate("machine:vm1")
+    guest = host1.connect_guest(lease, tap=True, ports={2222: 22})
+    try:
+        host2.connect_guest(host2.allocate("machine:vm1"), tap=True)
+    except InUseError as error:
+        assert error.details["holder"]["host"] == "host1"
+    else:
+        raise AssertionError("a machine is connected on two hosts")
+    host1.disconnect_guest(lease)
+    assert host2.connect_guest(host2.allocate("machine:vm1"), tap=True).addresses == guest.addresses
+
+
+def lose_a_host() -> None:
+    cluster = Cluster(hosts=3)
+    cluster["host3"].claim("printer", "10.32.0.20/12")
+    cluster.advance("10s")
+    cluster["host3"].crash()
+    cluster.advance("3m")
+    assert cluster["host1"].remove_peers("host3", dry_run=True)["would_adopt"]
+    assert cluster["host1"].keep_only(lambda: ["host1", "host2"], off=True)["removed"]
+    assert [lease.id for lease in cluster["host1"].leases(cluster=True)] == ["printer"]
+
+
+async def allocate_side_by_side() -> None:
+    client = Cluster(hosts=2)["host1"].async_client
+    leases = await asyncio.gather(*(client.allocate(f"web{number}") for number in range(5)))
+    assert len({lease.address for lease in leases}) == 5
+
+
 def play() -> None:
     command = [sys.executable, "-m", "ringipam_sim", "play", "deployment.toml"]
     options = ["--seed", "2", "--json", "--html", "played.html"]
     played = json.loads(subprocess.run([*command, *options], stdout=subprocess.PIPE, check=True).stdout)
     assert played.keys() >= {"violation", "served", "delayed", "refused", "phases", "ran_dry_ms", "healings", "unmet"}
+    assert played.keys() >= {"reserves", "partial", "refused_for_lack", "trials", "untried", "advice"}
     assert (played["violation"], played["served"] > 0) == (None, True)
     assert Path("played.html").read_text()
 
@@ -71,4 +104,7 @@ if __name__ == "__main__":
     run_dry()
     restart()
     come_and_go()
+    move_a_machine()
+    lose_a_host()
+    asyncio.run(allocate_side_by_side())
     play()

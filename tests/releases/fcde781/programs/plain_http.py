@@ -94,6 +94,10 @@ assert curl("GET", "/v1/ranges/left?range=10.48.0.0/16")[1]["leases"] == []
 assert curl("POST", "/v1/ranges/retire", old)[1]["state"] == "retired"
 assert curl("POST", "/v1/ranges/restore", old)[1]["state"] == "in use"
 
+status, made = curl("PUT", "/v1/networks/both", {"size": 24, "ipv6": True})
+assert (status, made["network"]["pools"]) == (200, ["both", "both.v6"])
+assert curl("DELETE", "/v1/networks/both")[0] == 200
+
 # Weave's paths
 status, address = curl("POST", "/ip/w1")
 assert (status, address.endswith("/16")) == (200, True)

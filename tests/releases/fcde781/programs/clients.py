@@ -122,6 +122,15 @@ def keep_apart(client: Client) -> None:
     assert (made["changed"], made["network"]["pools"]) == (True, ["staging"])
     assert [network["name"] for network in client.networks()["networks"]] == ["staging"]
     assert client.remove_network("staging")["changed"]
+    both = client.create_network("both", size=24, ipv6=True)["network"]
+    assert both["pools"] == ["both", "both.v6"]
+    try:
+        client.create_network("both", size=26)
+    except InUseError as error:
+        assert error.details["subnets"] == both["subnets"]
+    else:
+        raise AssertionError("a network has two sizes")
+    assert client.remove_network("both")["changed"]
     assert client.tunnels()["state"] == "off"
     assert client.switch_tunnels("off")["changed"] is False
 
@@ -135,6 +144,12 @@ def configure_a_guest(client: Client) -> None:
     assert {event["level"] for event in client.events(follow=False)} >= {"info"}
     client.release(lease)
     client.apply({})
+
+
+def scale_in(client: Client) -> None:
+    assert client.keep_only(lambda: ["host1"])["would_remove"] == []
+    result = client.keep_only(lambda: ["HOST1.example.org"], off=True)
+    assert (result["removed"], result["waiting"]) == ([], [])
 
 
 async def use_many() -> None:
@@ -153,6 +168,7 @@ if __name__ == "__main__":
         share(client)
         move_out(client)
         keep_apart(client)
+        scale_in(client)
     with Client(timeout=20) as client:
         configure_a_guest(client)
     asyncio.run(use_many())
