@@ -95,9 +95,7 @@ class RemovalReport(Report):
     ) = UNSET
     would_remove: list[str] | UnsetType = UNSET
     would_take: int | UnsetType = UNSET
-    would_adopt: (
-        Annotated[bool, about("Whether copied claims would stay. Not while a member runs release 0.6.")] | UnsetType
-    ) = UNSET
+    would_adopt: Annotated[bool, about("Always true: copied claims would stay.")] | UnsetType = UNSET
     in_use: int | UnsetType = UNSET
     hosts: list[TargetReport] | UnsetType = UNSET
     must_answer: list[str] | UnsetType = UNSET

@@ -121,7 +121,7 @@ class PeerReport(NameReport):
     linked: bool
     protocol: Annotated[int | None, about("Version of the protocol on the link; null if none.")]
     ignored: Annotated[int, about("Its messages that this release does not know.")]
-    release: Annotated[str | None, about("Such as `0.6.0`; null if it is not known.")] = None
+    release: Annotated[str | None, about("Such as `0.7.0`; null if it is not known.")] = None
 
 
 class PeersReport(Report):

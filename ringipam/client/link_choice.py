@@ -111,7 +111,7 @@ def _check_subnets[L: Link](around: Surroundings[L], leases: Sequence[Lease], li
 
 
 def _check_fits(name: str, tap: Tap, monitor: Monitor) -> None:
-    """A tap stays as it was made, as a machine may be running on it. One of release 0.6 has no owner."""
+    """A tap stays as it was made, as a machine may be running on it. Release 0.6 has left taps without an owner."""
     if monitor.owner is not None and tap.owner not in (None, monitor.owner):
         raise InUseError(
             f"the tap {name} belongs to the user {tap.owner}: to change owner=, first call disconnect_guest"

@@ -1,6 +1,5 @@
 """Process faults: crashes, pauses and restarts."""
 
-from ringipam.core import keys
 from sim.assembly import World
 from sim.faults.fault import A, Fault, Kind, crash_for, ring_everywhere
 from sim.faults.losses import may_lose
@@ -80,15 +79,10 @@ def _upgrade(world: World, fault: Fault) -> bool:
     if host.core is not None:
         host.core = None
         world.mark("a host was upgraded")
-    elif world.released is not None and DOWNGRADES and not _has_promised(world):
+    elif world.released is not None and DOWNGRADES:
         host.core = world.released
         world.mark("a host was downgraded")
     return struck
-
-
-def _has_promised(world: World) -> bool:
-    """After the first promise of any host, there is no way back to the release before."""
-    return any(keys.PROMISED_FLOOR.is_in(host.disk.durable.meta) for host in world.hosts.values())
 
 
 def _gone_for_good(world: World, fault: Fault) -> bool:

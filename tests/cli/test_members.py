@@ -149,8 +149,7 @@ def test_range_add_asks_first_and_has_no_note_about_a_lower_range(run: Run, book
     assert (unasked.status, changes(book)) == (2, [])
 
     added = run("range", "add", "10.10.10.0/24", "--yes", "--json")
-    shown = json.loads(added.out)
-    assert (shown["becomes_default"], shown["notes"], added.err) == (False, [], "")
+    assert (json.loads(added.out)["added"], added.err) == ("10.10.10.0/24", "")
 
 
 def test_a_dry_run_needs_no_yes_and_changes_nothing(run: Run, book: FakeNode) -> None:

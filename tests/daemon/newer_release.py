@@ -47,14 +47,11 @@ claims.Segments = Annotated[
 ]
 
 from ringipam.cli import main  # noqa: E402
-from ringipam.core.members import greetings  # noqa: E402
 from ringipam.core.members.links import Links  # noqa: E402
 from ringipam.core.wire import codec, links  # noqa: E402
 from ringipam.node import link  # noqa: E402
-from ringipam.version import release  # noqa: E402
 
 if __name__ == "__main__":
-    greetings.OLDEST_RELEASE = release().rpartition(".")[0]
     link.frame = _with_news
     Links.not_understood = _understand  # type: ignore[method-assign]
     sys.exit(main())

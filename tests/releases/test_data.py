@@ -21,7 +21,6 @@ from release import FIRST, HERE, LATEST, RELEASES, WITH_A_PROMISE, Release
 from support.releases import with_features
 from write_data import ADOPTED, MANY_POOLS, MOVE_GUEST, WITH_ROUTES, Host, ask, has_floor, running, schema
 
-from ringipam.core.members.forgetting import POOLS_MIN
 from ringipam.node.store.schema import AFTER_PROMISE
 
 pytestmark = pytest.mark.long
@@ -193,44 +192,10 @@ def test_a_host_keeps_the_leases_of_its_guest_and_its_tunnel(
         compare([host], release)
 
 
-def files_of(host: Host) -> dict[str, bytes]:
-    """The content of a host's data directory, without the empty log and the index that each reader of SQLite makes."""
-    paths = (path for path in host.data.iterdir() if path.is_file() and not path.name.endswith(("-shm", "lock")))
-    return {path.name: path.read_bytes() for path in paths if path.stat().st_size}
-
-
-def test_the_latest_release_refuses_the_data_of_a_host_that_has_promised_to_forget(tmp_path: Path) -> None:
-    options = "--iprange", "10.32.0.0/16", "--init", "alone"
-    endpoints = free_endpoints(1)
-    host = Host(TODAY, tmp_path, "host1", *endpoints, options=options)
-    plan = tmp_path / "plan.toml"
-    plan.write_text("".join(f'[pool.p{number}]\ncidr = "10.32.{number}.0/24"\n' for number in range(POOLS_MIN)))
-    with running([host]):
-        host.cli("prime")
-        before = schema(host.data)
-        host.cli("apply", str(plan), "--yes")
-        until("the host promises", lambda: schema(host.data) > before, 30)
-    files = files_of(host)
-
-    release = Release(LATEST, tmp_path)
-    downgraded = Host(release.program, tmp_path, "host1", *endpoints, options=options)
-    assert re.search("a newer ringipam wrote it .*: install the newer one", downgraded.refuses())
-    for command in "check", "repair":
-        done = subprocess.run(
-            [*release.program, command, "--data-dir", host.data], capture_output=True, text=True, check=False
-        )
-        assert done.returncode != 0
-        assert "a newer ringipam wrote the database" in done.stderr
-    assert files_of(host) == files
-
-    run(*TODAY, "check", "--data-dir", str(host.data))
-    with running([host]):
-        assert len(host.json("export")["plan"]["pool"]) == POOLS_MIN
-
-
+@in_both_formats
 @pytest.mark.parametrize("commit", with_features([LATEST]))
-def test_the_latest_release_takes_its_data_back(tmp_path: Path, commit: str) -> None:
-    release = Release(commit, tmp_path)
+def test_the_latest_release_takes_its_data_back(tmp_path: Path, commit: str, has_promised: bool) -> None:
+    release = Release(commit, tmp_path, has_promised=has_promised)
     hosts = hosts_of(release, TODAY)
     before = {schema(host.data) for host in hosts}
     with running(hosts):

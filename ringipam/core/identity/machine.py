@@ -13,7 +13,7 @@ class Machine:
     def __init__(self, stored: Stored, effects: Effects) -> None:
         self._effects = effects
         self._stored = tuple(keys.MACHINE.read(stored.meta))
-        self._confirmed = self._stored or tuple(keys.BOOT_ID.read(stored.meta).split())  # release 0.6 has only that
+        self._confirmed = self._stored or tuple(keys.BOOT_ID.read(stored.meta).split())  # data of 0.6 have only that
         self._current: tuple[str, ...] = ()
         self.has_rebooted = False
         self.has_moved = False

@@ -12,7 +12,6 @@ Two hosts with a link for one address would both deliver its packets, to two cop
   guest counts as connected until they have ended.
 * A host stores that it has let a guest go, as it may not hear of the move. It then needs a move of its own.
 * A host has a guest only after the confirmation. A removal of the owner could undo a move that is not confirmed.
-* No guest moves while a member runs the release before, which would neither let it go nor refuse a second move.
 """
 
 from functools import partial
@@ -25,7 +24,6 @@ from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.holders.silence import GONE_OR_BACK
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.lasting.places import Place, move_label, moved_to, place_of
-from ringipam.core.members.greetings import OLDEST_RELEASE, is_oldest
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -145,8 +143,6 @@ class Moves(Part):
             self._finish(lease, error)
         elif self._has(lease):
             self._finish(lease, None)
-        elif error := self._why_no_move(lease):
-            self._finish(lease, error)
         else:
             place = place_of(self.register.changes[lease.at])
             done = partial(self._heard, lease, place, attempts)
@@ -159,23 +155,14 @@ class Moves(Part):
             return NotReadyError(f"this host is leaving the ring, or is out of it: connect {lease.id} on another host")
         return None
 
-    def _why_no_move(self, lease: Lease) -> NotReadyError | None:
-        members = {member.peer: member for member in self.members.present()}
-        if old := [name_of(peer) for peer, member in members.items() if is_oldest(member.release)]:
-            return NotReadyError(f"{lease.id} cannot move while {old[0]} runs release {OLDEST_RELEASE}: upgrade it")
-        owner = self.possession.ring.at(lease.at).owner
-        if owner in members and not members[owner].incarnation:  # its release is not known
-            return self._silence(lease, owner, f"owns {lease.address}")
-        return None
-
     def _who_may_have(self, place: Place) -> list[str]:
         if place.peer and not self.members.gone(place.peer):
             return [place.peer] if place.peer != self.me else []
         return [peer for peer in self.members.others() if name_of(peer) == place.host]
 
-    def _silence(self, lease: Lease, peer: str, role: str) -> NotReadyError:
-        host = self.members.title(peer)
-        return NotReadyError(f"{lease.id} cannot move here, as {host} {role} and does not answer: {GONE_OR_BACK}")
+    def _silence(self, lease: Lease, peer: str) -> NotReadyError:
+        reason = f"{self.members.title(peer)} may have connected it and does not answer"
+        return NotReadyError(f"{lease.id} cannot move here, as {reason}: {GONE_OR_BACK}")
 
     def _heard(self, lease: Lease, place: Place, attempts: int, exchange: Exchange[GuestAnswer]) -> None:
         keepers = [name_of(peer) for peer, answer in exchange.answers.items() if not answer.is_free]
@@ -183,12 +170,12 @@ class Moves(Part):
             text = f"{lease.address} of {lease.id} is connected on {keepers[0]}: first call disconnect_guest there"
             self._finish(lease, InUseError(text, holder={"id": lease.id, "host": keepers[0]}))
         elif exchange.silent:
-            self._finish(lease, self._silence(lease, exchange.silent[0], "may have connected it"))
+            self._finish(lease, self._silence(lease, exchange.silent[0]))
         else:
             label = move_label(self.me, self.rng.token(12), after=place)
             done = partial(self._confirmed, lease, place, label, attempts)
             due_ms = self.effects.now + CONFIRM_MS
-            self._lasting.note(lease, {PLACE: label}, due_ms, done, lambda: self._why_no_move(lease) is None)
+            self._lasting.note(lease, {PLACE: label}, due_ms, done)
 
     def _confirmed(self, lease: Lease, place: Place, label: str, attempts: int, error: RingIpamError | None) -> None:
         latest = self.register.changes[lease.at]
@@ -196,7 +183,7 @@ class Moves(Part):
         if error is not None and was_overtaken and attempts > 1:
             self._attempt(lease, attempts - 1)
         elif error is not None:
-            self._finish(lease, self._why_not_here(lease) or self._why_no_move(lease) or error)
+            self._finish(lease, self._why_not_here(lease) or error)
         else:
             self._finish(lease, self._why_not_here(lease))
 

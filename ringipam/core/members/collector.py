@@ -38,11 +38,11 @@ class Collector(Part):
         return {NewFigures: self._received}
 
     def spread(self, record: Member) -> None:
-        """Let all hosts know this host's new record. The neighbours of an old release are awake, and compare."""
+        """Let all hosts know this host's new record."""
         collector = self._beats.collector
         if collector == self.me:
             self._collect([record])
-        elif not self._beats.has_old_neighbour:
+        else:
             self.effects.send(collector, NewFigures((record,), hops=0))
 
     def _received(self, sender: str, message: NewFigures) -> None:
@@ -66,5 +66,5 @@ class Collector(Part):
         if self._collected:
             self._sending.within()
         batch = NewFigures(tuple(filter(None, map(self.members.get, peers[:BATCH_MAX]))), FIGURES_HOPS_MAX)
-        for neighbour in self._links.upgraded_neighbours():
+        for neighbour in self._links.neighbours():
             self.effects.send(neighbour, batch)

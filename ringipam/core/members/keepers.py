@@ -65,11 +65,10 @@ class _Promise(NamedTuple):
 
 
 class Keepers(Part):
-    def __init__(self, state: State, linked: Mapping[str, int], helpers: Callable[[], Collection[str]]) -> None:
-        """`helpers` returns the neighbours that follow the same rule."""
+    def __init__(self, state: State, linked: Mapping[str, int], neighbours: Callable[[], Collection[str]]) -> None:
         super().__init__(state)
         self._linked = linked
-        self._helpers = helpers
+        self._neighbours = neighbours
         self._losses: dict[str, _Loss] = {}
         self._promises: dict[str, dict[str, _Promise]] = {}
         """Dead member → volunteer → its promise."""
@@ -182,15 +181,15 @@ class Keepers(Part):
         due = [last for last, turn_ms in self._turns_ms.items() if turn_ms <= self.effects.now]
         news = [last for last in due if last not in self._told]
         self._told = {last: None for last in (*self._told, *news) if not self._is_outdated(last)}
-        links = {self._linked[helper]: helper for helper in self._helpers()}
-        for link, helper in links.items():
+        links = {self._linked[neighbour]: neighbour for neighbour in self._neighbours()}
+        for link, neighbour in links.items():
             unknown = news if link in self._told_links else list(self._told)
             if unknown:
-                self.effects.send(helper, Volunteer(tuple(unknown[: limits.MEMBERS_MAX])))
+                self.effects.send(neighbour, Volunteer(tuple(unknown[: limits.MEMBERS_MAX])))
         self._told_links = set(links)
 
     def _turn_ms(self, peer: str) -> int:
         own = self._distance(self.me, peer)
-        alive = filter(self.members.reachable, self._helpers())
-        closer = sum(self._distance(helper, peer) < own for helper in alive)
+        alive = filter(self.members.reachable, self._neighbours())
+        closer = sum(self._distance(neighbour, peer) < own for neighbour in alive)
         return self.effects.now + min(closer // KEEPERS * TURN_MS, WAIT_MS_MAX)

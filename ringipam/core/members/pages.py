@@ -19,10 +19,9 @@ BATCHES_MAX = 8
 
 
 def pages_of(versions: list[DocumentVersion]) -> list[tuple[Documents, Page | None]]:
-    """Divide versions into messages. Pools come first, as release 0.6 learns each page at once."""
+    """Divide versions into messages."""
     if len(versions) <= TOGETHER_MAX or not any(version.name.startswith(WITH_PLAN) for version in versions):
         return [(page, None) for page in batched(versions, TOGETHER_MAX)]
-    versions = sorted(versions, key=lambda version: (not version.name.startswith("pool/"), not version.content))
     pages = list(batched(versions, PLAN_TOGETHER_MAX))
     if len(pages) == 1:
         return [(pages[0], None)]

@@ -18,7 +18,6 @@ from typing import override
 from msgspec import DecodeError, Struct, json
 from msgspec.structs import replace
 
-from ringipam.core.members.greetings import is_oldest
 from ringipam.core.members.kinds import UNAWARE
 from ringipam.core.members.latecomers import FILTER_MS, Latecomers
 from ringipam.core.part import Part
@@ -63,12 +62,11 @@ class Unaware(Part):
         self.members.on_new.append(lambda peer: latecomers.add(peer, self._notes))
 
     def missed_by(self, peer: str) -> Collection[str]:
-        """The names of the notes that list a peer. Release 0.6 would never strike itself off, so it does not count."""
+        """The names of the notes that list a peer."""
         names: Collection[str] = self._names.get(peer, ())
         if late := self._latecomers.missed.get(peer):
             names = late.union(names)
-        member = self.members.get(peer) if names else None
-        return () if member is not None and is_oldest(member.release) else names
+        return names
 
     def note(self, name: str, document: str, peers: Iterable[str]) -> None:
         """Note that these peers, and those listed already, may lack the version of a document that is in effect.

@@ -1,7 +1,7 @@
 """Says whether the plan has room for more pools.
 
-Release 0.6 reads only 256 pools, and would issue the addresses of the others to anybody. So a plan grows past that only
-once no member can run that release any more (members/forgetting.py).
+A host of release 0.7 has room for a large plan only with a floor. It would drop a part of the plan, and issue the
+addresses of the missing pools to anybody. So a plan grows past 256 pools only behind the gate (members/forgetting.py).
 """
 
 from collections.abc import Callable
@@ -22,7 +22,7 @@ class RoomForPools(Part):
 
     @property
     def most(self) -> int:
-        return POOLS_MAX if self.shared.is_past_oldest else POOLS_MAX_BEFORE
+        return POOLS_MAX if self.shared.has_floor else POOLS_MAX_BEFORE
 
     def make(self, pools: int, then: Callable[[], None]) -> None:
         """Try to make room for a plan with so many pools. `then` is called in any case, perhaps at once."""
@@ -43,5 +43,5 @@ class RoomForPools(Part):
             raise NoSpaceError(f"the address plan can have {POOLS_MAX:,} pools and networks, which is the most")
         raise NotReadyError(
             f"the address plan can have more than {POOLS_MAX_BEFORE} pools and networks only once every member has"
-            f" answered with release 0.7 or later: {self._obstacle}"
+            f" answered: {self._obstacle}"
         )

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from ringipam.api.cluster import RemovalReport, RemovePeers, TargetReport
 from ringipam.core.learning import check_has_ring
 from ringipam.core.leases.listing import Found, Listings
-from ringipam.core.members.greetings import is_oldest
 from ringipam.core.members.naming import matching, only, resolved, spelled
 from ringipam.core.part import Part
 from ringipam.core.rounds.pledges import Pledges
@@ -88,11 +87,10 @@ class RemovalPlans(Part):
             for segment in self.possession.ring.segments()
             if self._pledges.removed_or_target(segment.claim.owner, targets)
         )
-        members = filter(None, map(self.members.get, electorate))
         return RemovalReport(
             would_remove=list(targets),
             would_take=owned,
-            would_adopt=not any(is_oldest(member.release) for member in members),
+            would_adopt=True,
             in_use=self._in_use(targets, found),
             hosts=[self._known_of(peer, found) for peer in targets],
             must_answer=[name_of(peer) for peer in electorate],

@@ -50,7 +50,7 @@ class SpaceRequest(Body):
     any_block: Added[bool] = False
     """The sender wants any free aligned block of `want` addresses, even the donor's last. New in protocol 7.
 
-    `exact` is set too. So release 0.6 grants all of the range or nothing, and never a part of a block.
+    `exact` is set too. So `knows_no_pool` is about all of the range, in which the block can lie anywhere.
     """
 
 

@@ -8,7 +8,7 @@ know that it has missed a push or has lapsed. So it gets *reminders*, until it a
 Subscribers find a lost push by comparing with each other (comparison.py). That fails if all have lost it. So one
 subscriber, the *witness*, is reminded until it has confirmed the latest version. A host with DNS is its own witness.
 
-A host of release 0.6 cannot subscribe. It polls, and gets the changes for a while after each question.
+A question without a subscription is a *poll*. Its host gets the changes for a while after each question.
 """
 
 from collections.abc import Callable
@@ -29,7 +29,7 @@ REMIND_MS = 10_000
 SILENT_REMINDERS = 3
 """After so many reminders without an answer, a subscription lapses."""
 REMINDERS_MAX = 60
-"""After so many it is forgotten. A host that went back to release 0.6 without DNS never answers."""
+"""After so many it is forgotten. A host without the feature never answers."""
 
 
 @dataclass(slots=True)
@@ -78,7 +78,7 @@ class Audience(Part):
         return next_after(self.me, others)
 
     def asked(self, asker: str, start: int, *, is_current: bool) -> None:
-        """A question has arrived. `start` is 0 for a poll, which a subscriber's question becomes at an old relay."""
+        """A question has arrived. `start` is 0 for a poll."""
         if not start:
             self._polling_until_ms[asker] = self.effects.now + WANTED_MS
             self._following_up.within(WANTED_MS)

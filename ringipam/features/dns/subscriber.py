@@ -3,8 +3,8 @@
     due ── a question ──▶ asked ── an answer that confirms the subscription ──▶ subscribed ── a doubt ──▶ due
 
 A member pushes its changes to its subscribers. A table is changed only from one version to the next, or replaced as a
-whole. The table of a silent member stays until the member is removed. If an answer confirms no subscription, the member
-or a relay runs release 0.6, and the next question is due after a few seconds.
+whole. The table of a silent member stays until the member is removed. If an answer confirms no subscription, this host
+polls: the next question is due after a few seconds.
 
 A doubt is a gap in the versions, a reminder (audience.py), a loss that another host has shown (comparison.py), or a
 sign that the member has restarted or was cut off: its link changes, it returns from the dead, or

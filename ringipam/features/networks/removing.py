@@ -1,7 +1,7 @@
 """Deletes a network whose caller has found it empty on the hosts that answer (`RemoveNetwork`).
 
 A silent host can have a container only at an address that it owns. So it does not matter if the hosts that answer
-possess all of the network. While a member may run release 0.6, all hosts must answer.
+possess all of the network.
 
 A creation that was interrupted leaves closed pools and no table. They count as a network without subnets.
 """
@@ -35,7 +35,6 @@ class Removing(Part):
         self._surveys = peer.surveys
         self._unaware = peer.unaware
         self._receipts = peer.receipts
-        self._forgetting = peer.forgetting
         self._find_once_learned = OnceLearned(peer.state, self._find)
         self._waiting: Waiting[DeleteNetwork] = Waiting(peer.state)
 
@@ -62,8 +61,6 @@ class Removing(Part):
 
     def _delete(self, request: int, verb: DeleteNetwork) -> None:
         subnets = self._subnets(verb.name)
-        if subnets and verb.silent and any(map(self._forgetting.may_run_oldest, self.members.others())):
-            raise _refusal(verb)
         self._waiting.add(request, verb)
         if not subnets:
             self._receipts.collect(UNAWARE, (), partial(self._asked, request))

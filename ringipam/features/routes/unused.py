@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import override
 
-from ringipam.core.members.greetings import is_oldest
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.state import State
@@ -39,11 +38,7 @@ class UnusedRanges(Part):
 
     def all(self) -> list[Cidr]:
         """The ranges that get no routes yet."""
-        unused = self._unannounced(self.ranges.later)
-        releases = (member.release for member in self.members.present())
-        if unused and any(map(is_oldest, releases)):
-            return []  # such a host routes every range, and does not say which ones it uses
-        return unused
+        return self._unannounced(self.ranges.later)
 
     def note_leases(self) -> None:
         """Tell all hosts of the ranges that are in use here. Devices and containers on a LAN need no routes."""

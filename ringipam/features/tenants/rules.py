@@ -66,7 +66,7 @@ class Tokens(Part):
     def _end_with_tenants(self, changed: Mapping[str, str]) -> dict[str, str]:
         """Return the documents that end the tokens of deleted tenants.
 
-        Release 0.6 deletes a tenant without that. So they also end when the name of a deleted tenant is used again.
+        Release 0.6 has left such tokens on disk. So they also end when the name of a deleted tenant is used again.
         """
         contents = self.shared.contents
         tenants = {
@@ -141,7 +141,7 @@ class Tokens(Part):
             if len(self.shared.of_kind(TOKEN)) >= EVER_MAX:
                 raise RequestError(
                     f"there are {EVER_MAX:,} tokens with the revoked ones, which is the limit. Revoked tokens are"
-                    " forgotten once every member is upgraded and answers: see `ringipam peers`"
+                    " forgotten once every member answers: see `ringipam peers`"
                 )
             if sum(not name.startswith(GENERATION) for name in self.shared.live(TOKEN)) >= TOKENS_MAX:
                 raise RequestError(

@@ -137,8 +137,8 @@ VERSION = len(MIGRATIONS)
 AFTER_PROMISE = 3
 """The version from a host's first promise on (core/members/floor.py). It has the tables of version 2.
 
-Release 0.6 must refuse such a database: it would break the promise, and read only a part of a large plan. A further
-migration needs an empty one before it, for this version.
+Releases before 0.7 refuse such a database: they would break the promise, and read only a part of a large plan.
+A further migration needs an empty one before it, for this version.
 """
 
 

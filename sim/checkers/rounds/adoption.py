@@ -1,7 +1,7 @@
 """A claim or block that a member has a copy of outlives its host, and nobody else gets its address (S45, S46).
 
 It is watched from the takeover until somebody asks for its release, or its holder has an ordinary lease again. A
-replica counts with what it had at its host's promise. Hosts of an earlier release adopt nothing, and send nothing.
+replica counts with what it had at its host's promise.
 """
 
 from typing import override
@@ -51,8 +51,7 @@ class AdoptedClaimsStay(Checker):
         stored = host.disk.durable
         known = self._known.setdefault((change.coordinator, change.pledge.epoch), set())
         known.update(registration.lease.lease for registration in stored.register.values() if registration.held)
-        if host.core is None:
-            known.update(number for peer, number in stored.copies if peer in stored.replicas)
+        known.update(number for peer, number in stored.copies if peer in stored.replicas)
 
     def _note_lease(self, new: Lease) -> None:
         """The holder of an adopted lease may have claimed its address."""
@@ -77,8 +76,6 @@ class AdoptedClaimsStay(Checker):
         for number, lease in list(self._watched.items()):
             if is_taken(lease) and not (number in known and lease.at in registered and registered[lease.at].held):
                 del self._watched[number]
-        if coordinator.core is not None:
-            return
         for target in self.world.hosts.values():
             if target.settings.peer in change.round.targets and not target.wanted:
                 found = (lease for lease in _claims(target) if lease.lease in known and is_taken(lease))

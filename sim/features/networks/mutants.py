@@ -1,7 +1,6 @@
 """Mutants of the rules for networks beside silent hosts. Unit tests catch them (`sim mutants --check`)."""
 
 from ringipam.core.leases.surveys import Surveys
-from ringipam.core.members.forgetting import Forgetting
 from ringipam.core.members.latecomers import Latecomers
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.members.unaware import Unaware
@@ -52,18 +51,6 @@ TESTED = (
     ),
     caught_by_tests(
         "S49",
-        "network-is-made-without-an-old-host",
-        "A network is made while a host of the release before is silent.",
-        Edit(Creating._asked, "any(map(self._forgetting.may_run_oldest, found.unheard))", "False"),
-    ),
-    caught_by_tests(
-        "S49",
-        "network-is-removed-beside-an-old-host",
-        "A network is removed without a silent host of the release before.",
-        Edit(Removing._delete, "self._forgetting.may_run_oldest", "lambda peer: False"),
-    ),
-    caught_by_tests(
-        "S49",
         "gateway-hides-a-container",
         "A survey names only the gateway of a host that has a container too.",
         Edit(Surveys._holders, "is_cni_gateway(lease), ", ""),
@@ -79,12 +66,6 @@ TESTED = (
         "removal-has-no-date",
         "A network comes back with the earlier plan of a silent host.",
         Edit(Removing._delete_documents, "is_dated=bool(silent)", "is_dated=False"),
-    ),
-    caught_by_tests(
-        "S49",
-        "unknown-release-is-new",
-        "A silent host whose release is not known counts as upgraded.",
-        Edit(Forgetting.may_run_oldest, "not member.incarnation", "False"),
     ),
     caught_by_tests(
         "S49",

@@ -226,10 +226,4 @@ TESTED = (
         "A host admits a guest whose move it has only heard of.",
         Edit(Moves._has, "not moved_to(change.lease)", "True"),
     ),
-    caught_by_tests(
-        "S47",
-        "guest-moves-beside-old-hosts",
-        "A guest moves although the owner of its address would store any move.",
-        Edit(Moves._why_no_move, "is_oldest(member.release)", "False"),
-    ),
 )

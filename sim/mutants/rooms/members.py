@@ -536,10 +536,4 @@ TESTED = (
         "Nobody tells a host with an old disk that its pools were deleted.",
         Edit(SharedDocuments.deletions_for, "found.append(deletion_of(version))", "pass"),
     ),
-    caught_by_tests(
-        "S48",
-        "promise-admits-the-release-before",
-        "After its promise, a host still accepts a release that cannot keep it.",
-        Edit(Greetings.protocol_min, "if self._floor.promised", "if False"),
-    ),
 )

@@ -1,7 +1,5 @@
 """The guest of a user or machine moves between hosts, and is never admitted on two of them (S47)."""
 
-from dataclasses import replace
-
 import pytest
 from support.verbs import answer, cut_off, lose_disk, refusal, restart, submit, until
 from support.worlds import world_of
@@ -190,17 +188,6 @@ def test_a_look_into_the_kernel_does_not_count_after_a_new_admission() -> None:
     until(world, lambda: not wanted.open, 5_000)
 
     assert isinstance(wanted.answer, InUseError)
-
-
-def test_beside_the_release_before_a_guest_is_connected_only_where_it_was_leased() -> None:
-    world = world_of()
-    world.watch(NoGuestOnTwoHosts(world))
-    world.hosts["h4"].settings = replace(world.hosts["h4"].settings, release="0.6.0")
-    restart(world, "h4", run_ms=5_000)
-    lease = machine_on(world, "h1")
-
-    answer(world, "h1", PlaceGuest(lease, "caller"))
-    refusal(world, "h2", PlaceGuest(lease, "caller"), NotReadyError, "runs release 0.6: upgrade it")
 
 
 def test_a_link_ends_if_its_holder_has_got_the_address_again_on_another_host(cluster: Cluster) -> None:

@@ -135,17 +135,6 @@ def test_containers_come_and_go_and_their_addresses_rest_while_all_hosts_stay_ca
     assert not work.awake
 
 
-def test_a_host_with_a_neighbour_of_the_release_before_stays_awake() -> None:
-    world = with_old_host()
-    until(world, lambda: peer(world, "h1").is_calm, 3 * AWAKE_MS, 1_000)
-    world.run_for(SLOW_MS)
-    assert not peer(world, "h2").is_calm
-
-    world.hosts["h3"].paused_until = world.loop.now + 20_000
-
-    until(world, is_dead_everywhere(world, "h3"), 10_000)
-
-
 # ── losses ───────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -325,3 +314,12 @@ def test_among_a_hundred_figures_take_7_s_a_frozen_daemon_15_s_and_a_crash_10_s(
     assert not work.awake
     assert work.sent["NewFigures"] < 5 * 100
     check_losses(world, list(world.hosts)[::40])
+
+
+def test_hosts_beside_the_release_before_are_calm_and_notice_that_it_is_frozen() -> None:
+    world = with_old_host()
+    until(world, lambda: peer(world, "h1").is_calm and peer(world, "h2").is_calm, 3 * AWAKE_MS, 1_000)
+
+    world.hosts["h3"].paused_until = world.loop.now + 30_000
+
+    until(world, is_dead_everywhere(world, "h3"), 20_000)

@@ -4,17 +4,15 @@ from dataclasses import replace
 
 import pytest
 from support.verbs import answer, cut_off, refusal, restart, until, warnings
-from support.worlds import with_old_host
 
 from ringipam.api.cluster import Apply, Leave, Prime
-from ringipam.api.views import ShowStatus
 from ringipam.core import keys
 from ringipam.core.members import departed
 from ringipam.core.members.gossip import Gossip
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.members.told import Tell
 from ringipam.core.peer import Peer
-from ringipam.errors import NotReadyError, RequestError
+from ringipam.errors import NotReadyError
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
 from sim.checkers.base import Violation
@@ -183,7 +181,7 @@ def test_a_newcomer_takes_the_floor_only_with_all_documents_and_drops_a_forgotte
     world.run_for(2 * ROUND_MS)
 
     assert pools(world) == {("blue",)}
-    assert shared(world, "h4").is_past_oldest
+    assert shared(world, "h4").has_floor
 
 
 @pytest.mark.parametrize("later", [("blue",), ("blue", "red")], ids=["deleted", "used again"])
@@ -244,33 +242,6 @@ def test_a_small_ring_promises_nothing() -> None:
     apply(world, "h1", run_ms=2 * ROUND_MS)
 
     assert not any(keys.PROMISED_FLOOR.is_in(host.disk.durable.meta) for host in world.hosts.values())
-
-
-def test_the_gate_waits_for_the_release_before_and_then_refuses_it() -> None:
-    world = with_old_host()
-    reasons: list[str] = []
-    peer(world, "h1").forgetting.close_gate(reasons.append)
-    until(world, lambda: reasons, ROUND_MS)
-    assert "h3" in reasons.pop()
-    assert [shared(world, host).floor.promised for host in ("h1", "h2")] == [0, 0]
-    with pytest.raises(RequestError, match="limit of 5,000"):
-        shared(world, "h1").check_room(f"pool/{number}" for number in range(5_001))
-
-    world.hosts["h3"].core = None
-    restart(world, "h3", run_ms=ROUND_MS)
-    peer(world, "h1").forgetting.close_gate(reasons.append)
-    until(world, lambda: reasons, ROUND_MS)
-    assert reasons == [""]
-    shared(world, "h1").check_room(f"pool/{number}" for number in range(5_001))
-
-    newcomer = world.add_host("h4", "observer", ["h1"])
-    newcomer.core = world.released
-    newcomer.start()
-    world.run_for(ROUND_MS)
-    assert newcomer.peer is not None
-    assert not newcomer.peer.cluster
-    assert "upgrade ringipam on h4" in warnings(world, "h1")
-    assert answer(world, "h1", ShowStatus())["state"] == "ready"
 
 
 def test_a_deletion_with_a_date_in_the_future_does_not_raise_the_floor(monkeypatch) -> None:

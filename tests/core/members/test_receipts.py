@@ -1,7 +1,7 @@
 """A host learns which members have stored a document and act on it."""
 
 from support.verbs import until
-from support.worlds import with_old_host, world_of
+from support.worlds import world_of
 
 from ringipam.core.events import DeadlinePassed
 from ringipam.core.members.receipts import SILENT_MS, Unconfirmed
@@ -65,10 +65,3 @@ def test_a_member_that_has_a_later_version_or_further_documents_is_named() -> No
     world.run_for(5_000)
     world.hosts["h3"].peer.shared._keep("motd/other", world.hosts["h3"].peer.shared.documents[NAME])
     assert collect(world, "h1") == Unconfirmed(different=("h3",))
-
-
-def test_a_host_of_the_release_before_does_not_confirm_a_new_kind() -> None:
-    world = acting(with_old_host(), "h1", "h2")
-    write(world, "h1", NAME, "hello")
-
-    assert collect(world, "h1") == collect(world, "h2") == Unconfirmed(older=("h3",))

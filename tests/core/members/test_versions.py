@@ -155,7 +155,7 @@ def releases_seen_by_h1(*, older: str = "", unlinked: str = "") -> dict[str, tup
 
 
 def test_peers_names_the_release_before() -> None:
-    assert releases_seen_by_h1(older="h3") == {"h2": ("0.7.3", True), "h3": ("0.6.0", True)}
+    assert releases_seen_by_h1(older="h3") == {"h2": ("0.7.3", True), "h3": (released(ARCHIVE).version, True)}
 
 
 def test_peers_names_the_release_of_a_host_without_a_link() -> None:
@@ -177,7 +177,7 @@ def test_a_stored_note_about_a_host_of_release_0_3_is_harmless() -> None:
 def test_a_member_that_is_refused_for_its_release_is_not_shown_as_alive(monkeypatch: pytest.MonkeyPatch) -> None:
     world = with_old_host()
     world.crash("h1")
-    monkeypatch.setattr(released(ARCHIVE), "version", "0.5.0")
+    monkeypatch.setattr(released(ARCHIVE).module("core.members.links"), "PROTOCOL_MAX", PROTOCOL_MIN - 1)
     world.crash("h3")
     restart(world, "h2", run_ms=0)
     world.restart("h3")

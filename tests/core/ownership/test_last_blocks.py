@@ -7,7 +7,7 @@ from support.peers import B
 from support.solo import Solo, granted, ip
 from support.strangers import Network
 from support.verbs import answer, refusal, until
-from support.worlds import with_old_host, world_of
+from support.worlds import world_of
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import AllocateBlock, ClaimAddress, Leased, Release
@@ -143,13 +143,3 @@ def test_a_block_that_is_being_searched_for_a_request_is_not_given_away() -> Non
 
     assert granted(first).segments[0].start == ip("10.0.0.64")
     assert [body.reason for body in second if isinstance(body, Denied | Grant)] == [Denial.NOT_YET]
-
-
-def test_a_host_of_the_release_before_keeps_its_last_blocks_whole() -> None:
-    world = with_old_host("10.0.0.0/20")
-
-    blocks = all_blocks(world, "h2", 24)
-
-    owners = world.hosts["h2"].peer.ring.owners(*parse_cidr("10.0.0.0/20").range)
-    assert len(blocks) >= 11
-    assert owners[world.hosts["h3"].settings.peer] >= 3 * 256 - 16  # h1 has asked for single addresses

@@ -350,7 +350,7 @@ def test_a_host_that_was_removed_by_mistake_takes_its_claim_back() -> None:
     assert in_doubt(world, "h1") == in_doubt(world, "h3") == []
 
 
-def test_a_host_of_release_0_6_respects_an_adopted_claim() -> None:
+def test_a_host_of_the_release_before_respects_an_adopted_claim() -> None:
     core = released(ARCHIVE)
     world = World(hosts=3, copies=2, address_range="10.0.0.0/26", released=core, start=False)
     world.hosts["h2"].core = core
@@ -358,10 +358,9 @@ def test_a_host_of_release_0_6_respects_an_adopted_claim() -> None:
         host.start()
     answer(world, "h3", claim("db"))
     world.run_for(5_000)
-    assert not answer(world, "h1", RemovePeers(("h3",), 5_000, dry_run=True))["would_adopt"]
+    assert answer(world, "h1", RemovePeers(("h3",), 5_000, dry_run=True))["would_adopt"]
     assert remove(world, "h3") == ["db"]
 
-    refusal(world, "h2", claim("db"), InUseError)
+    refusal(world, "h2", claim("other"), InUseError)
     refusal(world, "h2", AllocateBlock("net", 29, BLOCK, 5_000), NoSpaceError)
-    answer(world, "h2", Release("db", ip(AT)))
     answer(world, "h2", claim("db"))

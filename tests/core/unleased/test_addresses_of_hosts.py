@@ -17,7 +17,6 @@ from ringipam.model.address import address_text
 from ringipam.model.lease import NAMED, VIA
 from ringipam.model.plan import Group
 from sim.assembly import World
-from sim.world.releases import ARCHIVE, released
 
 
 def test_a_host_does_not_give_its_own_address_to_the_request_that_forms_the_ring() -> None:
@@ -104,24 +103,20 @@ def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard
     refusal(world, "h3", claim, InUseError)
 
 
-def test_a_claim_waits_for_the_first_documents_if_the_owner_runs_release_0_6() -> None:
-    """That owner grants the address at once, and only lets it rest. In this seed, the grant arrives first."""
-    core, address = released(ARCHIVE), ip("10.0.0.9")
-    world = World(1, copies=2, checked=False, released=core, start=False)
-    world.hosts["h1"].core = core
-    for host in world.hosts.values():
-        host.start()
+def test_a_claim_on_the_owner_of_the_address_waits_for_its_first_documents() -> None:
+    """The owner asks for no grant, so no donor can tell it that the address is another host's own."""
+    world, address = World(copies=2, checked=False), ip("10.0.0.9")
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     world.run_for(5_000)
-    world.crash("h3")
+    world.crash("h1")
     answer(world, "h2", LookAround((), (), {address: OWN}, {}))
     world.run_for(20_000)
 
-    world.restart("h3")
-    for _ in range(8):
+    world.restart("h1")
+    for _ in range(4):
         world.network.drop_next(CompareMembers)
 
-    refusal(world, "h3", ClaimAddress("claimed", address, 24, 6_000), RequestTimeoutError, "have rested")
+    refusal(world, "h1", ClaimAddress("claimed", address, 24, 20_000), InUseError)
 
 
 @pytest.mark.parametrize("asker", ["h1", "h2"], ids=["its host", "another host"])

@@ -169,7 +169,7 @@ def test_a_tap_keeps_its_owner_and_its_queues(host):
     assert can_open(host, guest, 1234, 4)
 
 
-def test_a_tap_of_the_release_before_stays_as_it_is(host):
+def test_a_tap_without_an_owner_stays_as_it_is(host):
     lease = host.client.allocate("vm")
     name = f"vethr{lease.number[-10:]}"
     host.sh(f"ip tuntap add {name} mode tap; ip link set {name} address 02:11:22:33:44:55")

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,6 @@ from daemons import until, warnings
 from guest_hosts import RANGES, GuestHost, reaches, shell, udp_in
 from lab import RINGIPAM, Lab, entering
 
-from ringipam import RequestError
 from ringipam.kernel.namespaces import inside
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
@@ -35,6 +35,13 @@ OTHER_HOST = {"192.168.77.2", "fd77::2", "172.21.0.2"}
 """The last one is that of its second card."""
 UNPUBLISHED = "172.17.0.2"
 """A container on a bridge of the first host, as Docker makes them."""
+CONNECT = """
+import sys
+from ringipam import Client
+
+with Client(sys.argv[1]) as client:
+    client.connect_guest(client.allocate("old-client"), netns=sys.argv[2], ports={8081: 80})
+"""
 
 
 def serving(namespace, port=PORT):
@@ -247,25 +254,21 @@ def test_a_host_that_was_a_router_stays_one(between):
     until("the machine reaches the second card", lambda: reached(machine, private) == private)
 
 
-def test_a_daemon_of_release_0_6_connects_only_open_guests_and_they_stay_open_after_the_upgrade(
-    between, tmp_path, monkeypatch
-):
+def test_guests_are_closed_if_the_daemon_or_the_client_is_of_the_release_before(between, tmp_path, monkeypatch):
     host = between[0]
+    release = Release(LATEST, tmp_path)
     with monkeypatch.context() as patch:
-        patch.chdir(Release(LATEST, tmp_path).source)
+        patch.chdir(release.source)
         host.launch()
-    with pytest.raises(RequestError, match=r'upgrade it to release 0\.7, or give reach="hosts"'):
-        start(host, "refused")
-    with pytest.raises(RequestError, match="cannot publish ports"):
-        start(host, "refused", reach="hosts", ports={PORT: 80})
-    assert host.links() == []
-    leases, namespace = start(host, "old", reach="hosts")
-
+    _, of_old_daemon = start(host, "old-daemon")
     host.stop()
     host.launch()
 
-    until("the new rules are there", lambda: "to_this_host" in host.sh("nft list ruleset"))
+    of_old_client = host.new_namespace()
+    command = [*host.inside, sys.executable, "-P", "-c", CONNECT, host.socket, of_old_client]
+    subprocess.run(command, env=release.environment, check=True, timeout=60)
+
     with serving(host.namespace):
-        until("the guest reaches its host", lambda: reached(namespace, {host.address}))
-        host.client.connect_guest(leases, netns=namespace)
-        assert reached(namespace, {host.address}) == set()
+        for namespace in of_old_daemon, of_old_client:
+            until("the guest pings its host", partial(reaches, namespace, host.address))
+            assert reached(namespace, {host.address}) == set()

@@ -238,3 +238,16 @@ def test_a_host_of_the_release_before_gets_and_gives_names() -> None:
         answer(world, host, Release(f"on-{host}"))
     world.run_for(2_000)
     assert not any(lookup.addresses(f"on-{host}") for lookup in lookups for host in world.hosts)
+
+
+def test_a_host_whose_questions_name_no_subscription_polls_and_gets_the_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked = audience.Audience.asked
+    monkeypatch.setattr(audience.Audience, "asked", lambda part, asker, _, **more: asked(part, asker, 0, **more))
+    world, (lookups,) = at_rest(3, "h1")
+    received = counted(world)
+    world.run_for(MINUTE_MS)
+    assert received["h2"] >= MINUTE_MS // subscriber.POLL_MS - 1
+
+    address = leased(answer(world, "h2", Allocate("web", None, 5_000))).at
+
+    until(world, lambda: lookups.addresses("web") == {address}, 2_000)

@@ -1,11 +1,10 @@
-"""A plan grows to 4,096 pools and networks, but only to 256 while a member may run release 0.6."""
+"""A plan grows to 4,096 pools and networks, but only to 256 until every member has answered."""
 
 from cProfile import Profile
 from dataclasses import replace
 
 import pytest
 from support.verbs import answer, cut_off, refusal, until
-from support.worlds import with_old_host
 
 from ringipam.api.cluster import Apply, Prime, ShowPlan
 from ringipam.api.leases import Allocate
@@ -55,12 +54,10 @@ def test_the_largest_plan_reaches_another_host_and_one_more_is_refused() -> None
     assert len(answer(world, "h2", ShowNetworks())["networks"]) == len(other.all) == POOLS_MAX
 
 
-@pytest.mark.parametrize("obstacle", ["release 0.6", "a silent member"])
-def test_the_old_limit_holds_while_a_member_may_run_the_release_before(obstacle: str) -> None:
-    world = with_old_host(RANGE) if obstacle == "release 0.6" else ring()
-    if obstacle == "a silent member":
-        cut_off(world, "h3")
-        world.run_for(60_000)
+def test_the_lower_limit_holds_while_a_member_is_silent() -> None:
+    world = ring()
+    cut_off(world, "h3")
+    world.run_for(60_000)
     assert answer(world, "h1", Apply(plan_of(POOLS_MAX_BEFORE)))["changes"]
     before = answer(world, "h1", ShowPlan())
 

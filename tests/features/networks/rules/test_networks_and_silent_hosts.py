@@ -280,7 +280,7 @@ def test_a_network_of_which_a_silent_host_owns_a_part_is_removed_after_that_host
 
 
 @pytest.mark.parametrize("silent", ["h1", "h3"])
-def test_all_hosts_must_answer_while_one_runs_the_release_before(silent: str) -> None:
+def test_a_network_is_made_beside_the_release_before_while_a_host_is_silent(silent: str) -> None:
     world = with_old_host(RANGE)
     world.run_for(5_000)
     create(world, "red", "h2")
@@ -288,20 +288,13 @@ def test_all_hosts_must_answer_while_one_runs_the_release_before(silent: str) ->
     world.crash(silent)
     world.run_for(20_000)
 
-    refusal(world, "h2", CreateNetwork("blue"), NotReadyError, "all hosts must answer while one may run release 0.6")
-    refused(removal(world, "h2", "red"), NotReadyError, f"{silent} did not answer")
+    create(world, "blue", "h2")
+    missed_by = world.hosts["h2"].peer.unaware.missed_by
+    assert [*missed_by(world.hosts[silent].settings.peer)] == ["blue"]
 
-
-def test_a_silent_host_counts_as_of_the_release_before_after_a_restart_of_all_others() -> None:
-    world = with_old_host(RANGE)
-    world.run_for(5_000)
-    for host in "h3", "h1", "h2":
-        world.crash(host)
-    world.restart("h1")
-    world.restart("h2")
-    world.run_for(20_000)
-
-    refusal(world, "h2", CreateNetwork("blue", size=24), NotReadyError, "while one may run release 0.6")
+    world.restart(silent)
+    until(world, lambda: not missed_by(world.hosts[silent].settings.peer), 30_000)
+    assert plan(world, silent)["pool"]["blue"]["hosts"] == [TAG]
 
 
 def test_a_gateway_hides_no_container_of_a_host_that_was_silent_for_a_moment() -> None:
