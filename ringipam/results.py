@@ -515,7 +515,7 @@ class PeerDict(TypedDict):
     ignored: int
     """Its messages that this release does not know."""
     release: str | None
-    """Such as `0.6.0`; null if it is not known."""
+    """Such as `0.7.0`; null if it is not known."""
 
 
 class PeersDict(TypedDict):
@@ -750,7 +750,7 @@ class RemovalDict(TypedDict):
     would_remove: NotRequired[list[str]]
     would_take: NotRequired[int]
     would_adopt: NotRequired[bool]
-    """Whether copied claims would stay. Not while a member runs release 0.6."""
+    """Always true: copied claims would stay."""
     in_use: NotRequired[int]
     hosts: NotRequired[list[TargetDict]]
     must_answer: NotRequired[list[str]]

@@ -100,7 +100,7 @@ spec:
       terminationGracePeriodSeconds: 30
       initContainers:
         - name: install
-          image: localhost/ringipam:0.7.0
+          image: localhost/ringipam:0.8.0
           imagePullPolicy: IfNotPresent
           args:
             - cni
@@ -120,7 +120,7 @@ spec:
             - {name: cni-conf, mountPath: /host/etc/cni/net.d}
       containers:
         - name: daemon
-          image: localhost/ringipam:0.7.0
+          image: localhost/ringipam:0.8.0
           imagePullPolicy: IfNotPresent
           args:
             - launch

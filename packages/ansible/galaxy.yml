@@ -1,7 +1,7 @@
 ---
 namespace: ringipam
 name: ringipam
-version: 0.7.0
+version: 0.8.0
 description: Install ringipam, form its ring, and manage leases, the address plan and networks
 readme: README.md
 authors:

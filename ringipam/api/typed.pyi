@@ -103,7 +103,7 @@ class AsyncMethods:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
         It forms the ring if there is none. Without `subnet`, it raises NotReadyError if silent hosts own half of the
-        range or more, or if a host is silent while one may run release 0.6. Its `details` have the `hosts`, and a
+        range or more. Its `details` have the `hosts`, and a
         `subnet` with which the call would go on.
 
         :param name: The name of the network.
@@ -682,7 +682,7 @@ class BlockingMethods:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
         It forms the ring if there is none. Without `subnet`, it raises NotReadyError if silent hosts own half of the
-        range or more, or if a host is silent while one may run release 0.6. Its `details` have the `hosts`, and a
+        range or more. Its `details` have the `hosts`, and a
         `subnet` with which the call would go on.
 
         :param name: The name of the network.

@@ -26,14 +26,14 @@ from ringipam.core.durable import Conflict, Stored
 from ringipam.core.events import Asked, Effect, Event, Received, Reply, Send
 from ringipam.core.ring.ring import Ring
 from ringipam.core.rng import Rng
-from ringipam.core.settings import AWAKE_MS, FORGET_FROM, Settings
+from ringipam.core.settings import Settings
 from ringipam.core.wire.codec import decode, encode
 from ringipam.errors import PeerError, RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range
 from ringipam.model.lease import Lease
 from sim.checkout import require_checkout
 
-ARCHIVE = str(Path(__file__).parents[2] / "tests/releases/b628850/source.tar.xz")
+ARCHIVE = str(Path(__file__).parents[2] / "tests/releases/fcde781/source.tar.xz")
 """The source of the release before, which forms one ring with today's code."""
 
 DOWNGRADES = True
@@ -75,7 +75,6 @@ class ReleasedCore:
         return import_module(f"{self.package}.{name}")
 
     def make_peer(self, settings: Settings, stored: Stored, rng: Rng, now: int) -> ReleasedPeer:
-        settings = replace(settings, forget_from=FORGET_FROM, awake_ms=AWAKE_MS)  # it knows no other values
         return ReleasedPeer(self, replace(settings, release=self.version), stored, rng, now)
 
 

@@ -35,7 +35,7 @@ class Site:
         self.hosts, self._switch = hosts, switch
         self.controller = controller = Controller(directory, entering(switch))
         self.package = Path(shutil.copy(build_package(directory / "dist"), directory))
-        controller.write("site.yml", example("roles:").replace("ringipam_0.7.0_amd64.deb", self.package.name))
+        controller.write("site.yml", example("roles:").replace("ringipam_0.8.0_amd64.deb", self.package.name))
         controller.write("inventory.yml", example("ansible_host"))
         controller.run(f"{example('urandom')}; ssh-keygen -q -t ed25519 -N '' -f key; mkdir group_vars")
         # Without a shared connection, no process of SSH outlives a run.

@@ -68,5 +68,5 @@ WITH_A_PROMISE = sorted(path.parents[1].name for path in HERE.glob(f"*/{PROMISED
 """The releases that also have data in format 3."""
 FIRST = "a8de303"
 """Release 0.1. Its source stays, as the tests of its migration run it."""
-LATEST = "b628850"
+LATEST = "fcde781"
 """The release whose programs must go on working, and whose hosts form one ring with today's."""

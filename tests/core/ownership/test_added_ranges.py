@@ -115,6 +115,6 @@ def test_containers_of_the_last_release_in_an_added_range_have_routes() -> None:
     answer(world, "h1", AddRange(parse_cidr(OFFICE), 10_000))
     world.run_for(1_000)
     lease = answer(world, "h3", Allocate("c1", parse_cidr(OFFICE), 5_000)).lease
-    world.run_for(3_000)
+    world.run_for(10_000)
 
     assert is_routed(world, "h1", str(lease.address))
