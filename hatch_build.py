@@ -30,7 +30,7 @@ MACHINES = {62: "x86_64", 183: "aarch64"}
 PT_INTERP = 3
 SIMULATOR = {"ringipam_sim": "ringipam_sim", "sim": "ringipam_sim/_sim"}
 """Folder in the checkout → folder in the wheel."""
-SIM_IMPORT = re.compile(rb"^( *from )sim\b(?=[\w.]* import )", re.MULTILINE)
+SIM_IMPORT = re.compile(rb"^( *(?:lazy )?from )sim\b(?=[\w.]* import )", re.MULTILINE)
 
 
 class CustomBuildHook(BuildHookInterface[Any]):

@@ -4,6 +4,10 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+lazy import matplotlib
+lazy from matplotlib.figure import Figure
+lazy from matplotlib.ticker import FuncFormatter, LogLocator
+
 from benchmarks.figures import Spread
 from benchmarks.results import Point, Results
 from benchmarks.scale import Scale
@@ -77,14 +81,9 @@ def _held(row: str, leases: int, name: str, verb: str) -> Point:
 
 
 def _draw(results: Results, across: str, up: str, lines: Iterable[Line], floor: Spread | None, path: Path) -> None:
-    import matplotlib
-
     matplotlib.use("svg")
     matplotlib.rcParams.update({"svg.hashsalt": "ringipam", "svg.fonttype": "none", "font.size": 9, "axes.grid": True})
     matplotlib.rcParams.update({"grid.color": "0.85", "axes.axisbelow": True, "font.family": "sans-serif"})
-    from matplotlib.figure import Figure
-    from matplotlib.ticker import FuncFormatter, LogLocator
-
     lines = [line for line in lines if any(map(results.values, line.points.values()))]
     if not lines:
         return

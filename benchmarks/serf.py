@@ -6,10 +6,8 @@ import secrets
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from lab import Host
+lazy from lab import Host
 
 PROGRAM = "serf"
 JOINED = "EventMemberJoin"

@@ -26,6 +26,8 @@ from pathlib import Path
 from typing import Any
 
 import trio
+lazy import matplotlib
+lazy from matplotlib.figure import Figure
 
 from ringipam import AsyncClient, DaemonUnreachableError, Lease
 from ringipam.errors import RingIpamError
@@ -358,13 +360,9 @@ def show(rows: list[dict[str, Any]]) -> None:
 
 def draw(rows: list[dict[str, Any]], path: Path) -> None:
     """Draw memory, file sizes and leases over time, in one small SVG file that is readable in black and white."""
-    import matplotlib
-
     matplotlib.use("svg")
     matplotlib.rcParams.update({"svg.hashsalt": "ringipam", "svg.fonttype": "none", "font.size": 9, "axes.grid": True})
     matplotlib.rcParams.update({"grid.color": "0.85", "axes.axisbelow": True, "font.family": "sans-serif"})
-    from matplotlib.figure import Figure
-
     figure = Figure(figsize=(6.4, 6.0), layout="constrained")
     above, middle, below = figure.subplots(3, sharex=True)
     minutes = [row["minute"] for row in rows]

@@ -19,37 +19,46 @@ As root, `host.connect_guest(lease, netns="web")` gives a network namespace that
 
 # All names are imported on first use, so that the command line starts quickly and the core imports nothing with I/O.
 
-from importlib import import_module
+__lazy_modules__ = [
+    "ringipam",
+    "ringipam._version",
+    "ringipam._ways_in",
+    "ringipam.errors",
+    "ringipam.model.config",
+    "ringipam.model.lease",
+    "ringipam.model.public",
+]
+
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from ringipam import results as results
-    from ringipam.api.node import Node
-    from ringipam.api.typed import Config
-    from ringipam.client.blocking import Client
-    from ringipam.client.concurrent import AsyncClient
-    from ringipam.embedded import open_host
-    from ringipam.errors import (
-        ArgumentTypeError,
-        DaemonUnreachableError,
-        FencedError,
-        ForbiddenError,
-        InUseError,
-        NoSpaceError,
-        NotFoundError,
-        NotReadyError,
-        OutOfRangeError,
-        PeerError,
-        RequestError,
-        RequestTimeoutError,
-        RingIpamError,
-        StoreError,
-        UnauthorizedError,
-    )
-    from ringipam.library import open_node
-    from ringipam.model.public import Guest, Lease
+from ringipam import results as results
+from ringipam._version import __version__ as __version__
+from ringipam._ways_in import AsyncClient, Client, Node, open_host, open_node
+from ringipam.errors import (
+    ArgumentTypeError,
+    DaemonUnreachableError,
+    FencedError,
+    ForbiddenError,
+    InUseError,
+    NoSpaceError,
+    NotFoundError,
+    NotReadyError,
+    OutOfRangeError,
+    PeerError,
+    RequestError,
+    RequestTimeoutError,
+    RingIpamError,
+    StoreError,
+    UnauthorizedError,
+)
+from ringipam.model.public import Guest
 
-    __version__: str
+if TYPE_CHECKING:  # editors see all types that `Config` takes, and none of the core's helpers in `Lease`
+    from ringipam.api.typed import Config
+    from ringipam.model.public import Lease
+else:
+    from ringipam.model.config import Config
+    from ringipam.model.lease import Lease
 
 __all__ = [
     "ArgumentTypeError",
@@ -76,36 +85,3 @@ __all__ = [
     "open_host",
     "open_node",
 ]
-
-_MODULES = {
-    "AsyncClient": "client.concurrent",
-    "Client": "client.blocking",
-    "Config": "model.config",
-    "Guest": "model.public",
-    "Lease": "model.lease",
-    "Node": "api.node",
-    "open_host": "embedded",
-    "open_node": "library",
-}
-
-
-def _load(name: str) -> object:
-    if name == "__version__":
-        return import_module(f"{__name__}.version").release()
-    if name == "results":
-        return import_module(f"{__name__}.results")
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    if name in _MODULES and name not in ("Config", "Guest", "Lease"):
-        import_module(f"{__name__}.features").modules("requests")  # they add their methods to nodes and clients
-    value: object = getattr(import_module(f"{__name__}.{_MODULES.get(name, 'errors')}"), name)
-    globals()[name] = value
-    return value
-
-
-if not TYPE_CHECKING:  # or else type checkers would accept any name
-    __getattr__ = _load
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__, "__version__"})

@@ -1,7 +1,11 @@
 """The program `ringipam`, which `python -m ringipam` runs too."""
 
+__lazy_modules__ = ["ringipam"]
+
 import gc
 import sys
+
+from ringipam import cli
 
 OBJECTS_PER_COLLECTION = 100_000
 """A short command makes fewer objects, nearly all by imports. A long command still frees its garbage."""
@@ -11,8 +15,6 @@ def main() -> int:
     """Run the command line as a process of its own, without needless garbage collections."""
     if sys.argv[1:2] != ["launch"]:  # the daemon needs short collections, as requests wait for them
         gc.set_threshold(OBJECTS_PER_COLLECTION)
-    from ringipam import cli
-
     status = cli.main()
     gc.freeze()  # Python collects once more at its exit
     return status

@@ -5,6 +5,9 @@ and the connections to other hosts open. So the child puts /dev/null over these 
 down or closes anything else, as that would hit the parent too.
 """
 
+__lazy_modules__ = ["ctypes"]
+
+import ctypes
 import os
 import re
 import select
@@ -61,8 +64,6 @@ def _after_fork() -> None:
     for listener in _told:
         listener._forked()
     for owner in _kept:
-        import ctypes  # here, as few programs fork
-
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(owner))  # a list would be freed when the interpreter ends
     descriptors = set(_hidden_numbers)
     for opened in _hidden:

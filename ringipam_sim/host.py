@@ -1,7 +1,7 @@
 """A host of a simulated cluster, as the two clients that users' code takes."""
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from typing import TYPE_CHECKING, Any, NoReturn, override
+from typing import Any, NoReturn, override
 
 from anyio.lowlevel import checkpoint
 
@@ -14,9 +14,7 @@ from sim.clients.daemon import SimulatedDaemon, SimulatedEvents, needs_real_host
 from sim.clients.guests import Guests
 from sim.clients.turns import Turns
 from sim.play.site import Site, answer_of
-
-if TYPE_CHECKING:
-    from ringipam import results
+lazy from ringipam import results
 
 
 class Host(Client):

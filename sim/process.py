@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from io import TextIOWrapper
 from typing import NoReturn
+lazy import multiprocessing  # Ctrl-C may come while it loads
 
 EXIT_INTERRUPTED = 128 + signal.SIGINT
 EXIT_CLOSED_PIPE = 128 + signal.SIGPIPE
@@ -28,8 +29,6 @@ def run_as_process(command: Callable[[], int]) -> int:
 
     if signal.getsignal(signal.SIGINT) is not signal.SIG_IGN:  # as in a script's background job
         signal.signal(signal.SIGINT, interrupt)
-    import multiprocessing  # here, as Ctrl-C may come meanwhile
-
     multiprocessing.set_start_method("fork")  # other workers would begin with Python's own handler
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # `_end` flushes nothing, as that could block

@@ -3,13 +3,16 @@
 Most follow from their request (ringipam.api.request). Those that do more than send it are written out here.
 """
 
+__lazy_modules__ = ["ringipam"]
+
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from inspect import isawaitable
 from ipaddress import IPv4Interface, IPv6Interface
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
+from ringipam import results
 from ringipam.api.cluster import RemovePeers, ShowPlan
 from ringipam.api.guest import ShowGuest
 from ringipam.api.keep_only import Machines, id_of, judge
@@ -24,9 +27,6 @@ from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S, check_age
 from ringipam.model.lease import BLOCK, LASTING, check_ids
 from ringipam.model.public import Lease
 from ringipam.model.text import typed
-
-if TYPE_CHECKING:
-    from ringipam import results
 
 
 class _Seconds(float):

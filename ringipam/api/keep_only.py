@@ -6,9 +6,11 @@ Only the caller knows that a machine is off. These guards catch a list that is w
 removal itself is an ordinary one, which every remaining member must agree to (safety.md S24).
 """
 
+__lazy_modules__ = ["ringipam.results"]
+
 from collections import defaultdict
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from ringipam.api.request import Report, about
 from ringipam.errors import RequestError
@@ -16,9 +18,7 @@ from ringipam.model.names import may_mean, names_text
 from ringipam.model.peers import GONE
 from ringipam.model.text import typed
 from ringipam.model.times import SILENT_S
-
-if TYPE_CHECKING:
-    from ringipam.results import PeerDict
+from ringipam.results import PeerDict
 
 
 class KeepOnlyReport(Report):

@@ -1,5 +1,7 @@
 """The command line. `main` runs a command, and reports errors as one line and an exit status."""
 
+__lazy_modules__ = ["ringipam.version"]
+
 import argparse
 import errno
 import os
@@ -15,6 +17,7 @@ from ringipam.features import FEATURES
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import Parser, subcommands
 from ringipam.terminal.output import print_change, print_error, shows_everything, warn
+from ringipam.version import release
 
 OK = 0
 REFUSED = 1
@@ -147,7 +150,5 @@ class _Version(argparse.Action):
 
     @override
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> NoReturn:
-        from ringipam.version import release
-
         print(f"ringipam {release()}")
         parser.exit()

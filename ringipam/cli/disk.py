@@ -1,12 +1,25 @@
 """The commands for stored data: backup, check, repair and history. The first three need no daemon."""
 
+__lazy_modules__ = [
+    "ringipam.api.request",
+    "ringipam.node.store.backup",
+    "ringipam.node.store.history",
+    "ringipam.node.store.inspection",
+    "ringipam.node.store.repair",
+]
+
 import sys
 from argparse import Namespace
 from datetime import UTC, datetime
 from pathlib import Path
 
+from ringipam.api.request import as_json
 from ringipam.model.address import parse_listed
 from ringipam.model.config import default_data_dir
+from ringipam.node.store.backup import back_up
+from ringipam.node.store.history import history
+from ringipam.node.store.inspection import inspect
+from ringipam.node.store.repair import repair
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -47,16 +60,12 @@ def add_commands(commands: Commands) -> None:
 
 
 def _backup(options: Namespace) -> None:
-    from ringipam.node.store.backup import back_up
-
     progress.waits_for(f"the database to be copied to {options.file}")
     back_up(options.data_dir, options.file)
     print_change(options, {"file": str(options.file)}, changed=True)
 
 
 def _check(options: Namespace) -> int:
-    from ringipam.node.store.inspection import inspect
-
     progress.waits_for(f"the check of {options.data_dir}")
     found = inspect(options.data_dir)
     shown = {"sound": found.sound, "faults": found.faults, "notes": found.notes}
@@ -65,8 +74,6 @@ def _check(options: Namespace) -> int:
 
 
 def _repair(options: Namespace) -> int:
-    from ringipam.node.store.repair import repair
-
     screen = sys.stderr if options.json else sys.stdout
     repairs: list[str] = []
 
@@ -91,9 +98,6 @@ def _repair(options: Namespace) -> int:
 
 def _history(options: Namespace) -> None:
     if options.data_dir:
-        from ringipam.api.request import as_json
-        from ringipam.node.store.history import history
-
         data = as_json(history(options.data_dir, parse_listed(options.address)))
     else:
         data = client(options).history(options.address)

@@ -1,19 +1,19 @@
 """Names the holders that were issued an address before a change of the plan kept it for devices."""
 
+__lazy_modules__ = ["ringipam", "ringipam.results"]
+
 import json
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
+from ringipam import Client
 from ringipam.api.leases import Leases
 from ringipam.core.holders.exclusions import exclusions
 from ringipam.core.ring.intervals import Intervals, merged
 from ringipam.errors import RingIpamError
 from ringipam.model.lease import BLOCK, GROUP, STATIC, Lease, is_own_gateway, with_address
 from ringipam.model.plan import read_documents
-
-if TYPE_CHECKING:
-    from ringipam import Client
-    from ringipam.results import ChangeDict
+from ringipam.results import ChangeDict
 
 NAMED_MAX = 20
 SPARES_GO = ". A spare address goes by itself, once it is unused for release_after_s"

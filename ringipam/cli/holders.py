@@ -3,13 +3,18 @@
 The command proposes the release, and never does it: the address may have a new holder by now (safety.md S22).
 """
 
+__lazy_modules__ = ["ringipam.api.leases", "ringipam.core.holders.silence", "ringipam.core.holders.wording"]
+
 import re
 import shlex
 from argparse import Namespace
 from collections.abc import Collection
 from contextlib import suppress
 
+from ringipam.api.leases import Leases
 from ringipam.cli.names import leased_names
+from ringipam.core.holders.silence import GONE_OR_BACK
+from ringipam.core.holders.wording import instead_of_release
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.model.address import address_text, parse_listed
 from ringipam.model.lease import (
@@ -54,8 +59,6 @@ def name_as_id(options: Namespace, typed: str) -> str:
 
 def short_id(options: Namespace, typed: str) -> str:
     """Name the whole id of a container of this host, which `list` shortens on a terminal; "" if there is none."""
-    from ringipam.api.leases import Leases
-
     found = client(options).perform(Leases, match=f"{typed}*").leases if SHORT_ID.fullmatch(typed) else ()
     commands = " or ".join(dict.fromkeys(_release(lease.id) for lease in found))
     return f"{typed} is only the beginning of an id: run {commands}" if commands else ""
@@ -82,9 +85,6 @@ def who_has(options: Namespace, address: str) -> str:
 
 
 def _holder(lease: Lease, here: str, silent: Collection[str]) -> str:
-    from ringipam.core.holders.silence import GONE_OR_BACK
-    from ringipam.core.holders.wording import instead_of_release
-
     place = "" if lease.class_ in LASTING or lease.host == here else f" on {lease.host}"
     holder = "a container without an id" if is_nameless(lease) else holder_text(lease)
     has = f"{holder}{place} has {f'the block {lease.subnet}' if lease.class_ == BLOCK else 'it'}"

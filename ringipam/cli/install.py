@@ -1,11 +1,20 @@
 """The commands `cni install`, `cni uninstall` and `unit`, which connect ringipam with runtimes and with systemd."""
 
+__lazy_modules__ = [
+    "ringipam.runtimes.cni.program.conflist",
+    "ringipam.runtimes.cni.program.installation",
+    "ringipam.runtimes.cni.program.obstacles",
+]
+
 from argparse import Namespace
 from pathlib import Path
 
 from ringipam.model.address import parse_subnet
 from ringipam.model.cni_files import BIN_DIR, CONF_DIR
 from ringipam.model.config import default_data_dir, default_socket, socket_path
+from ringipam.runtimes.cni.program.conflist import MTU
+from ringipam.runtimes.cni.program.installation import carry_out, plan, uninstall
+from ringipam.runtimes.cni.program.obstacles import obstacles
 from ringipam.terminal.arguments import (
     JSON,
     Commands,
@@ -72,10 +81,6 @@ def add_commands(commands: Commands) -> None:
 
 
 def _install(options: Namespace) -> None:
-    from ringipam.runtimes.cni.program.conflist import MTU
-    from ringipam.runtimes.cni.program.installation import carry_out, plan
-    from ringipam.runtimes.cni.program.obstacles import obstacles
-
     socket = socket_path(options.socket) if options.socket is not None else default_socket()
     bin_dir = options.bin_dir.absolute()
     conf_dir = options.conf_dir.absolute()
@@ -119,8 +124,6 @@ def _install(options: Namespace) -> None:
 
 
 def _uninstall(options: Namespace) -> None:
-    from ringipam.runtimes.cni.program.installation import uninstall
-
     removed, kept = uninstall(options.bin_dir.absolute(), options.conf_dir.absolute())
     lines = [*(f"removed {path}" for path in removed), *(f"kept: {path}" for path in kept)]
     found = {"removed": list(map(str, removed)), "kept": list(map(str, kept))}

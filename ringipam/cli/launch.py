@@ -1,5 +1,7 @@
 """The command `launch`, which runs the daemon. Its options are the fields of `Config`."""
 
+__lazy_modules__ = ["ringipam"]
+
 import argparse
 import gc
 import sys
@@ -9,6 +11,7 @@ from dataclasses import fields
 from operator import methodcaller
 from pathlib import Path
 
+from ringipam import daemon
 from ringipam.errors import RequestError
 from ringipam.model.config import DNS_ADDRESS, SYSTEM_SOCKET, Config, load_config
 from ringipam.terminal import progress
@@ -179,9 +182,7 @@ def _launch(options: Namespace) -> int:
         warn(slip)
     gc.disable()  # Until the daemon is ready, as nearly all objects created at the start are kept.
     try:
-        from ringipam.daemon import run
-
-        return run(config, load, file)
+        return daemon.run(config, load, file)
     finally:
         gc.enable()
 

@@ -1,5 +1,7 @@
 """The commands allocate, claim, lookup, release, reconcile and list."""
 
+__lazy_modules__ = ["ringipam.api.leases", "ringipam.core.holders.release_rules"]
+
 import argparse
 import json
 import re
@@ -9,11 +11,12 @@ from argparse import Namespace
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
+from ringipam.api.leases import LeaseList, Leases
 from ringipam.api.overview import GROUPED
 from ringipam.cli.holders import address_as_id, as_address, name_as_id, short_id, who_has
 from ringipam.cli.names import lease_of_name, leased_names, names_in_dns
+from ringipam.core.holders.release_rules import check_not_lent
 from ringipam.errors import ForbiddenError, NotFoundError, RequestError, RingIpamError
 from ringipam.model.address import address_text, parse_listed, parse_subnet
 from ringipam.model.config import OLDER_THAN_S, check_age
@@ -68,9 +71,6 @@ from ringipam.terminal.output import (
     warn,
     write_xlsx,
 )
-
-if TYPE_CHECKING:
-    from ringipam.api.leases import LeaseList
 
 CLASSES = (CONTAINER, STATIC, BLOCK, USER, MACHINE, GROUP, SPARE_CLASS)
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
@@ -279,8 +279,6 @@ def _release(options: Namespace) -> None:
     if options.address is None and options.lease is None and is_gateway_id(holder):
         _check_one_gateway(with_helpers(client(options).lookup(holder)))
     if options.lease is not None:
-        from ringipam.core.holders.release_rules import check_not_lent
-
         # The daemon takes a release by number as proof that an engine has given its block up (safety.md S42).
         check_not_lent(lease for lease in with_helpers(client(options).lookup(holder)) if lease.lease == options.lease)
     try:
@@ -386,8 +384,6 @@ def _list(options: Namespace) -> None:
 
 
 def _find_leases(options: Namespace) -> LeaseList:
-    from ringipam.api.leases import Leases
-
     found: LeaseList = client(options).perform(
         Leases,
         cluster=options.cluster,
@@ -468,8 +464,6 @@ def _any_lease(_lease: Lease) -> bool:
 
 def _elsewhere(options: Namespace, holder: str, is_meant: Callable[[Lease], bool] = _any_lease) -> str:
     """Where else a holder has addresses, for the error of a command on the wrong host; "" if nowhere."""
-    from ringipam.api.leases import Leases
-
     if lasting_class(holder):  # all hosts know its addresses
         return ""
     daemon = client(options)

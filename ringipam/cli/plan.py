@@ -1,5 +1,7 @@
 """The commands apply, export and usage, about the address plan that all hosts share."""
 
+__lazy_modules__ = ["ringipam", "ringipam.cli.exclusions", "ringipam.cli.surprises", "ringipam.results", "tomli_w"]
+
 import sys
 import tomllib
 from argparse import Namespace
@@ -7,9 +9,14 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from io import TextIOWrapper
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import tomli_w
+
+from ringipam import Client
+from ringipam.cli.exclusions import warnings_of_holders
 from ringipam.cli.names import patterns_of_pools, planned_networks, tenants_of_pools
+from ringipam.cli.surprises import surprises
 from ringipam.errors import RequestError
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.counts import count_text
@@ -17,6 +24,7 @@ from ringipam.model.lease import Lease, with_helpers
 from ringipam.model.networks import Networks
 from ringipam.model.text import place_in_toml, read_argument
 from ringipam.model.times import age_text
+from ringipam.results import ChangeDict, GroupDict, PlanDict
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -36,10 +44,6 @@ from ringipam.terminal.output import (
     size_text,
     warn,
 )
-
-if TYPE_CHECKING:
-    from ringipam import Client
-    from ringipam.results import ChangeDict, GroupDict, PlanDict
 
 HOURS_SHOWN_MAX = 24 * 365
 
@@ -66,9 +70,6 @@ def _print_warnings(warnings: list[str]) -> None:
 
 
 def _apply(options: Namespace) -> None:
-    from ringipam.cli.exclusions import warnings_of_holders  # here, so that other commands start sooner
-    from ringipam.cli.surprises import surprises
-
     text, plan = _read_plan(options.file)
     daemon = client(options)
     if not options.dry_run:
@@ -246,8 +247,6 @@ def _export(options: Namespace) -> None:
 
 
 def _print_plan(found: PlanDict) -> None:
-    import tomli_w
-
     progress.hide()  # it wraps the stream
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")  # that is the encoding of TOML under any locale

@@ -1,17 +1,17 @@
 """Tells an operator at once which silent members a command would wait for, and which of them may be dead."""
 
-from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+__lazy_modules__ = ["ringipam"]
 
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from ringipam import Client
 from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.model.counts import count_text
 from ringipam.model.names import names_text
 from ringipam.model.peers import GONE
 from ringipam.model.times import DEAD_S, SILENT_S, age_text
 from ringipam.terminal.output import warn
-
-if TYPE_CHECKING:
-    from ringipam import Client
 
 CUT_OFF = "this host may be the one that is cut off: check its network, and look from another host"
 

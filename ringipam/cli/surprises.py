@@ -1,15 +1,15 @@
 """Finds the changes of a plan that an operator may not have meant. `apply` warns of them, and --yes still counts."""
 
+__lazy_modules__ = ["ringipam.results"]
+
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringipam.model.address import Range, parse_cidr
 from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease
-
-if TYPE_CHECKING:
-    from ringipam.results import ChangeDict
+from ringipam.results import ChangeDict
 
 Tables = dict[str, dict[str, Any]]
 """A plan as `export` shows it: the entries by kind and name."""

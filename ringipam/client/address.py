@@ -1,9 +1,11 @@
 """The address of a daemon, and the credentials to use there."""
 
+__lazy_modules__ = ["ssl"]
+
 import os
+import ssl
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from ringipam.errors import RequestError
@@ -11,10 +13,10 @@ from ringipam.model.arguments import as_path, wrong_type
 from ringipam.model.config import SOCKET_VARIABLE, default_socket, socket_path
 from ringipam.model.text import read_text
 
-if TYPE_CHECKING:
-    import ssl
-
 TOKEN_VARIABLE = "RINGIPAM_TOKEN_FILE"
+
+type TlsContext = ssl.SSLContext
+"""For the field of a class, which would load ssl. That takes longer than most calls, and few callers need it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +27,7 @@ class DaemonAddress:
     """The path of a unix socket; None for TCP."""
     host: str = ""
     port: int = 0
-    context: ssl.SSLContext | None = None
+    context: TlsContext | None = None
     token: str | None = field(default=None, repr=False)
 
 
@@ -93,8 +95,6 @@ def _token(path: str | Path | None) -> str | None:
 
 
 def _context(ca: str | Path | None, cert: str | Path | None, key: str | Path | None) -> ssl.SSLContext:
-    import ssl  # imported here, as few callers need it, and the import takes longer than most calls
-
     try:
         context = ssl.create_default_context(cafile=ca)
         if ca is not None:

@@ -1,5 +1,7 @@
 """The blocking client. It keeps one connection open, and must not be used by several threads at once."""
 
+__lazy_modules__ = ["ringipam", "ringipam.client"]
+
 import socket as sockets
 import time
 from collections.abc import Callable, Coroutine, Iterator
@@ -7,20 +9,18 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import wraps
 from inspect import iscoroutinefunction
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, override
+from typing import Any, override
 
+from ringipam import results
 from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
 from ringipam.api.typed import BlockingMethods
+from ringipam.client import wiring
 from ringipam.client.daemon import DaemonInterface, written_out
 from ringipam.client.events import Events
 from ringipam.client.guests import Wiring
 from ringipam.errors import ArgumentTypeError
 from ringipam.model.config import TIMEOUT_S
-
-if TYPE_CHECKING:
-    from ringipam import results
-
 
 RECEIVE_SIZE = 64 * 1024
 CONNECT_S = 10.0
@@ -162,8 +162,6 @@ class _Daemon(DaemonInterface):
 
     @override
     def _wiring(self) -> Wiring:
-        from ringipam.client import wiring  # here, as no command needs it
-
         return wiring
 
     @override

@@ -1,21 +1,22 @@
 """The client for asyncio and trio. Calls may run concurrently, over a few connections that are kept open."""
 
+__lazy_modules__ = ["ringipam", "ringipam.client"]
+
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, override
+from typing import Any, override
 
 import anyio
 from anyio.abc import ByteStream, SocketAttribute
 
+from ringipam import results
 from ringipam.api.interface import USUAL_TIMEOUT
 from ringipam.api.request import Verb
+from ringipam.client import wiring
 from ringipam.client.daemon import DaemonInterface
 from ringipam.client.events import Events
 from ringipam.client.guests import Wiring
 from ringipam.kernel.threads import Call
-
-if TYPE_CHECKING:
-    from ringipam import results
 
 CONNECT_S = 10.0
 CONNECTIONS_MAX = 32
@@ -82,8 +83,6 @@ class AsyncClient(DaemonInterface):
 
     @override
     def _wiring(self) -> Wiring:
-        from ringipam.client import wiring  # here, as few programs need it
-
         return wiring
 
     @override

@@ -4,18 +4,18 @@ The daemon numbers its events from 1 and keeps the last 500. So a jump in the nu
 numbers begin anew, and the answer was to a question about the old ones: it is dropped, and all events are asked for.
 """
 
+__lazy_modules__ = ["ringipam.results"]
+
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ringipam.api.events import ShowEvents
 from ringipam.errors import DaemonUnreachableError, NotReadyError, RequestError
 from ringipam.model.arguments import as_flag, as_integer, as_number
 from ringipam.model.config import TIMEOUT_S_MAX, check_timeout
-
-if TYPE_CHECKING:
-    from ringipam.results import EventDict, EventsDict
+from ringipam.results import EventDict, EventsDict
 
 
 class Events:

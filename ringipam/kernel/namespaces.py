@@ -1,5 +1,7 @@
 """Network namespaces, as `ip netns` keeps them, and functions that run in them."""
 
+__lazy_modules__ = ["pyroute2"]
+
 import ctypes
 import errno
 import os
@@ -8,6 +10,8 @@ import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+
+from pyroute2 import netns
 
 from ringipam.forks import hide_from_children
 from ringipam.kernel.netlink import Netlink, ignoring
@@ -83,7 +87,6 @@ def has_mark(name: str) -> bool:
 
 def add_namespace(name: str) -> None:
     """Create a network namespace. Raises OSError, FileExistsError if it is there already."""
-    from pyroute2 import netns
 
     def call() -> None:  # `netns.create` forks, which is not safe in a program with threads
         os.unshare(os.CLONE_NEWNET)

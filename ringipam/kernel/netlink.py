@@ -6,6 +6,8 @@ looks for the namespace of a container (namespaces.py). pyroute2 is many times s
 shows.
 """
 
+__lazy_modules__ = ["pyroute2"]
+
 import errno
 import os
 import socket
@@ -15,6 +17,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Self
+
+from pyroute2 import IPRoute, NetlinkError
 
 from ringipam.forks import hide_from_children
 from ringipam.kernel.threads import in_thread
@@ -73,7 +77,6 @@ class Netlink(WithSocket):
 
     def pyroute2(self, method: str, *arguments: object, **options: object) -> Any:
         """Call a method of pyroute2's `IPRoute` on this connection. Raises OSError if the kernel refuses it."""
-        from pyroute2 import IPRoute, NetlinkError
 
         def call() -> Any:
             with IPRoute(fileno=os.dup(self._socket.fileno())) as library:

@@ -3,6 +3,8 @@
 The private key exists only in the interface. Every function blocks, and raises OSError.
 """
 
+__lazy_modules__ = ["cryptography.hazmat.primitives.asymmetric.x25519"]
+
 import errno
 import os
 import re
@@ -16,6 +18,8 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple, override
+
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from ringipam.kernel import programs
 from ringipam.kernel.links import add_link, link_name, links, remove_link
@@ -343,6 +347,4 @@ def _parse_endpoint(text: str) -> Endpoint:
 
 
 def _public_key(private: bytes) -> bytes:
-    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-
     return X25519PrivateKey.from_private_bytes(private).public_key().public_bytes_raw()

@@ -1,9 +1,12 @@
 """The configuration of a node. It is checked as a whole before anything is opened."""
 
+__lazy_modules__ = ["tomllib"]
+
 import os
 import re
 import shlex
 import socket
+import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
@@ -600,8 +603,6 @@ def additions(path: Path) -> Path:
 
 
 def read_settings(path: Path) -> dict[str, object]:
-    import tomllib  # here, as only `launch` needs it
-
     text = read_text(path, f"the configuration {path}")
     try:
         data = tomllib.loads(text)

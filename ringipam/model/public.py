@@ -4,6 +4,8 @@ Every lease is a `ringipam.model.lease.Lease`, which adds the helpers of the cor
 with the class here, so that editors offer only what programs need.
 """
 
+__lazy_modules__ = ["ringipam.results"]
+
 import ipaddress
 from collections.abc import Mapping
 from datetime import datetime
@@ -14,6 +16,7 @@ from msgspec import Struct, field
 
 from ringipam.model.address import Address, Network
 from ringipam.model.times import parse_time, time_text
+from ringipam.results import LeaseDict
 
 NO_LABELS: Mapping[str, str] = {}
 """Shared by all leases without labels, which saves memory."""
@@ -99,9 +102,7 @@ class Lease(Struct, frozen=True, gc=False):
     @classmethod
     def __get_pydantic_core_schema__(cls, source: object, handler: Any) -> Any:
         """Let pydantic, and so FastAPI, read and write a lease in the form of `as_json`. Only pydantic calls this."""
-        from pydantic_core import core_schema
-
-        from ringipam.results import LeaseDict
+        from pydantic_core import core_schema  # noqa: PLC0415 (it may not be installed)
 
         fields = handler.generate_schema(LeaseDict)
         parsed = core_schema.no_info_after_validator_function(cls.from_json, fields)

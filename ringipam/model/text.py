@@ -3,10 +3,14 @@
 The locale plays no part, so a file means the same on every host.
 """
 
+__lazy_modules__ = ["difflib", "tomllib"]
+
 import json
 import re
 import sys
+import tomllib
 from collections.abc import Collection, Sequence
+from difflib import get_close_matches
 from pathlib import Path
 
 from ringipam.errors import RequestError
@@ -81,8 +85,6 @@ def typed(text: str) -> str:
 
 def probably_meant(key: str, known: Collection[str]) -> str:
     """Return advice for somebody who has written an unknown key."""
-    from difflib import get_close_matches  # here, as only errors need it
-
     close = get_close_matches(key.lower(), known, 1)
     return f"did you mean `{close[0]}`?" if close else f"known are {', '.join(sorted(known))}"
 
@@ -100,8 +102,6 @@ def toml_problem(text: str, error: ValueError) -> str:
 
 def place_in_toml(text: str, name: str, keys: Sequence[str]) -> str:
     """Return `name` with the line of a key in valid TOML, if that can be found. `keys` lead to it from the top."""
-    import tomllib
-
     # The parser keeps no lines. So the key gets the number of its line as a suffix, wherever it occurs.
     word = re.compile(rf"(?<![\w-]){re.escape(keys[-1])}(?![\w-])")
     lines = (word.sub(rf"\g<0>--{number}", line) for number, line in enumerate(text.split("\n"), 1))

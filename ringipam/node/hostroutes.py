@@ -1,10 +1,12 @@
 """Finds routes of this host that overlap the cluster's ranges, as addresses there may be in use."""
 
+__lazy_modules__ = ["ringipam.results"]
+
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import cache
 from socket import getaddrinfo, if_indextoname
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from ringipam.core.ring.intervals import difference
 from ringipam.errors import RequestError
@@ -15,9 +17,7 @@ from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
 from ringipam.model.config import Config, parse_endpoint
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Pool
-
-if TYPE_CHECKING:
-    from ringipam.results import PeersDict, RingDict
+from ringipam.results import PeersDict, RingDict
 
 SHORTEST = {4: 8, 6: 16}
 """Routes to even larger networks are parts of a default route, as VPN clients set them."""

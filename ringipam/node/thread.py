@@ -6,6 +6,9 @@ The block of the program ends only when the thread has closed everything, also i
 child has no such thread, so nothing there waits for it.
 """
 
+__lazy_modules__ = ["asyncio"]
+
+import asyncio
 import atexit
 import os
 import threading
@@ -39,8 +42,6 @@ async def result_of[R](future: Future[R], cancel: Callable[[], None] = lambda: N
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(wait, [future])
         return future.result()
-    import asyncio  # here, as a program without it need not load it
-
     waited = asyncio.wrap_future(future)
     cancelled = None
     while not waited.done():

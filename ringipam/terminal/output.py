@@ -1,5 +1,7 @@
 """Prints answers: JSON for programs, tables and rounded numbers for people."""
 
+__lazy_modules__ = ["openpyxl", "openpyxl.cell"]
+
 import csv
 import io
 import json
@@ -9,6 +11,9 @@ import sys
 from argparse import Namespace
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from io import TextIOWrapper
+
+from openpyxl import Workbook
+from openpyxl.cell import WriteOnlyCell
 
 from ringipam.errors import RequestError, RingIpamError
 
@@ -93,8 +98,6 @@ def _is_formula(cell: str) -> bool:
 
 def write_xlsx(path: str, rows: Sequence[Mapping[str, object]]) -> None:
     """Write the same table as `print_csv` into a workbook, without any formula. Raises RequestError."""
-    from openpyxl import Workbook
-    from openpyxl.cell import WriteOnlyCell
 
     def text(value: str) -> object:
         # A workbook needs no apostrophes. But `import` removes one, so those of the value are doubled.

@@ -6,17 +6,19 @@ progress bar is drawn. Nothing is shown or wrapped unless standard error is a te
 RINGIPAM_PROGRESS=1 asks for plain lines elsewhere, such as in the log of a job; 0 switches all of it off.
 """
 
+__lazy_modules__ = ["ringipam", "textwrap", "threading"]
+
 import os
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, TextIO, cast
+from textwrap import fill
+from typing import Any, TextIO, cast
 
+from ringipam import Client
 from ringipam.errors import RingIpamError
-
-if TYPE_CHECKING:
-    from ringipam import Client
 
 VARIABLE = "RINGIPAM_PROGRESS"
 AFTER_S = 2.0
@@ -90,8 +92,6 @@ class _Subject:
 
 class _Display:
     def __init__(self, what: str) -> None:
-        import threading  # here, as commands in scripts do not need it
-
         self.subject = _Subject(what, _no_reason)
         self._streams = sys.stdin, sys.stdout, sys.stderr
         self._out = sys.stderr
@@ -150,8 +150,6 @@ class _Display:
 
     def _redraw(self, text: str) -> None:
         """Draw a text, on several rows if it is long. The cursor stays in the last one."""
-        from textwrap import fill
-
         text = fill(text, max(20, (os.get_terminal_size(self._out.fileno()).columns or 80) - 1), max_lines=4)
         if text != self._drawn:
             self._erase()

@@ -1,7 +1,7 @@
 """Carries out the methods of a client on a simulated host."""
 
 from math import ceil
-from typing import TYPE_CHECKING, Any, NoReturn, override
+from typing import Any, NoReturn, override
 
 from ringipam.api.admission import Admissions
 from ringipam.api.cluster import RemovePeers
@@ -17,9 +17,7 @@ from sim.clients.guests import Guests
 from sim.clients.links import Links
 from sim.play.site import Site
 from sim.play.times import time_text
-
-if TYPE_CHECKING:
-    from ringipam import results
+lazy from ringipam import results
 
 SILENT_MS_MAX = 600_000
 """How long `events` waits for the next event while nothing else goes on. The test would hang."""

@@ -22,6 +22,7 @@ from sim.mutants.caught import Catcher, catchers
 from sim.plan import seeds
 from sim.runs.run import Plan, Run
 from sim.world.host import Host
+lazy from sim.mutants.tested import fails, tested  # needs pytest, which no other part of the simulator does
 
 EVENTS_MAX = 60_000
 """The limit of events for each host, as a mutant can keep a run from ending. A sound run takes about 5,000, or 20,000
@@ -185,8 +186,6 @@ def _is_caught(row: tuple[str, Catcher]) -> bool:
     name, catcher = row
     mutant = known(name)
     if catcher.test:
-        from sim.mutants.tested import fails  # needs pytest
-
         return fails(name, catcher.test)
     if catcher.seed is not None:
         return bool(hunt(mutant, [Plan(catcher.seed, copies=2, features=True, mutant=name, strict=True)]).caught_by)
@@ -194,8 +193,6 @@ def _is_caught(row: tuple[str, Catcher]) -> bool:
 
 
 def _check(names: list[str], jobs: int) -> int:
-    from sim.mutants.tested import tested  # needs pytest, which no other part of the simulator does
-
     caught = 0
     for name, test in tested(names, CHECK, jobs):
         caught += bool(test)

@@ -5,6 +5,10 @@ from math import ceil, floor, log10
 from pathlib import Path
 from typing import Any
 
+lazy import matplotlib
+lazy from matplotlib.figure import Figure
+lazy from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter, NullLocator
+
 from ringipam.errors import RequestError
 from sim.measure.predict import Prediction
 
@@ -17,11 +21,10 @@ Curve = tuple[str, Sequence[float | None]]
 def draw(found: Sequence[Prediction], folder: Path) -> list[Path]:
     """Write the plots of these predictions. Raises RequestError without matplotlib."""
     try:
-        import matplotlib
+        matplotlib.use("svg")
     except ImportError:
         raise RequestError("the plots need matplotlib: pip install 'ringipam[report]'") from None
     # Equal figures must give equal files, so there are no dates or random ids.
-    matplotlib.use("svg")
     matplotlib.rcParams.update({"svg.hashsalt": "ringipam", "svg.fonttype": "none", "font.size": 9, "axes.grid": True})
     matplotlib.rcParams.update({"grid.color": "0.85", "axes.axisbelow": True, "font.family": "sans-serif"})
     folder.mkdir(parents=True, exist_ok=True)
@@ -76,9 +79,6 @@ def _ring(found: Sequence[Prediction]) -> list[Curve]:
 
 
 def _plot(path: Path, hosts: Sequence[int], label: str, curves: Sequence[Curve]) -> Path:
-    from matplotlib.figure import Figure
-    from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter, NullLocator
-
     figure = Figure(figsize=(5.6, 3.2), layout="constrained")
     axes: Any = figure.add_subplot()
     for (name, heights), (marker, line, colour) in zip(curves, STYLES, strict=False):

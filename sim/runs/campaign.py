@@ -162,7 +162,7 @@ def _executor(jobs: int, scheduler: str | None) -> Iterator[Executor]:
             pool.shutdown(cancel_futures=True)  # or an error would be shown only after all other seeds have run
         return
     try:
-        from distributed import Client
+        from distributed import Client  # noqa: PLC0415 (it may not be installed)
     except ImportError:
         raise RequestError("--scheduler needs Dask: pip install 'ringipam[cluster]'") from None
     with Client(scheduler) as client, client.get_executor() as pool:

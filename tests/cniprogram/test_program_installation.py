@@ -37,7 +37,7 @@ def install(
     monkeypatch.setattr(installation, "COMPILED", compiled)
     monkeypatch.setattr(installation, "ask_daemon", lambda at: ask_daemon(at) if tmp_path in at.parents else Ring())
     monkeypatch.setattr(installation, "mtu_of_the_way_out", lambda *_: 1500)
-    monkeypatch.setattr("ringipam.runtimes.cni.program.obstacles.obstacles", lambda *_, **__: [])
+    monkeypatch.setattr("ringipam.cli.install.obstacles", lambda *_, **__: [])
     monkeypatch.delenv("RINGIPAM_SOCKET", raising=False)
 
     def install(*options: str) -> Done:

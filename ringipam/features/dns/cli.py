@@ -1,9 +1,12 @@
 """The commands `dns list`, `dns connect-docker` and `dns disconnect-docker`."""
 
+__lazy_modules__ = ["ringipam.features.dns.bridge", "ringipam.results"]
+
 from argparse import Namespace
-from typing import TYPE_CHECKING
 
 from ringipam.errors import RequestError
+from ringipam.features.dns.bridge import connect, disconnect, restore_file
+from ringipam.results import DnsRecordDict
 from ringipam.terminal.arguments import (
     DAEMON,
     IF_NEEDED,
@@ -20,9 +23,6 @@ from ringipam.terminal.arguments import (
     free_text,
 )
 from ringipam.terminal.output import print_json, print_rows
-
-if TYPE_CHECKING:
-    from ringipam.results import DnsRecordDict
 
 CONNECT = (
     "Run it as root, on each host. It leases a block for this host, and writes bip, dns and dns-search into Docker's"
@@ -102,14 +102,10 @@ def _answered(records: list[DnsRecordDict]) -> list[DnsRecordDict]:
 
 
 def _connect(options: Namespace) -> None:
-    from ringipam.features.dns.bridge import connect
-
     connect(options)
 
 
 def _disconnect(options: Namespace) -> None:
-    from ringipam.features.dns.bridge import disconnect, restore_file
-
     if options.keep_lease:
         restore_file(options)
     else:

@@ -1,23 +1,39 @@
 """The commands `import` and `hand-back`."""
 
+__lazy_modules__ = [
+    "msgspec",
+    "ringipam.client.address",
+    "ringipam.features.importing.changes",
+    "ringipam.features.importing.formats",
+    "ringipam.features.importing.formats.hostlocal",
+    "ringipam.features.importing.found",
+    "ringipam.features.importing.handback",
+    "ringipam.features.importing.transfer",
+    "ringipam.model.address",
+]
+
 import shlex
 import sys
 from argparse import ArgumentTypeError, Namespace
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from msgspec import json
+
+from ringipam.client.address import daemon_address
 from ringipam.errors import RequestError
+from ringipam.features.importing.changes import Changes, decide
+from ringipam.features.importing.formats import read
+from ringipam.features.importing.formats.hostlocal import NETWORK_NAME, write
+from ringipam.features.importing.found import Choices, Found
+from ringipam.features.importing.handback import addresses
+from ringipam.features.importing.transfer import carry_out, check_plan, keep, look_at
+from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.counts import count_text
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import DAEMON, TIMEOUT, YES, Commands, add_command, argument, client, confirm, flag
 from ringipam.terminal.output import print_change, warn
-
-if TYPE_CHECKING:
-    from ringipam.features.importing.changes import Changes
-    from ringipam.features.importing.found import Choices, Found
-    from ringipam.model.address import Cidr
 
 FORMATS = ("table", "hosts", "dhcpd", "kea", "dnsmasq", "keepalived", "vippy", "weave", "docker")
 ROLES = ("address", "prefix", "name", "mac", "note")
@@ -93,9 +109,6 @@ def _column(text: str) -> tuple[str, str]:
 
 
 def _network(text: str) -> tuple[str, Cidr]:
-    from ringipam.features.importing.formats.hostlocal import NETWORK_NAME
-    from ringipam.model.address import parse_cidr
-
     name, _, cidr = text.partition("=")
     if not NETWORK_NAME.fullmatch(name) or not cidr:
         raise ArgumentTypeError(f"write NAME=CIDR with the name of a CNI network, not {text!r}")
@@ -112,8 +125,6 @@ def _prefix_len(text: str) -> int:
 
 
 def _choices(options: Namespace) -> Choices:
-    from ringipam.features.importing.found import Choices
-
     def ask(question: str, option: str, answers: Sequence[str]) -> str:
         is_number = answers[-1].isdecimal()
         possible = f"{answers[0]} to {answers[-1]}" if is_number else ", ".join(answers)
@@ -149,10 +160,6 @@ def _command(options: Namespace) -> Iterator[str]:
 
 
 def _import(options: Namespace) -> None:
-    from ringipam.features.importing.changes import decide
-    from ringipam.features.importing.formats import read
-    from ringipam.features.importing.transfer import carry_out, check_plan, keep, look_at
-
     choices = _choices(options)
     progress.waits_for(f"{options.file} to be read")
     found = read(options.file, options.format, choices)
@@ -188,8 +195,6 @@ def _import(options: Namespace) -> None:
 
 
 def _check_local(options: Namespace) -> None:
-    from ringipam.client.address import daemon_address
-
     if daemon_address(options.socket, options.token_file, options.ca, options.cert, options.key).path is None:
         raise RequestError("containers get their leases from their own host: run this there, with the daemon's socket")
 
@@ -218,8 +223,6 @@ def _pool_text(pool: dict[str, str]) -> str:
 
 
 def _settings(settings: dict[str, object]) -> str:
-    from msgspec import json
-
     return ", ".join(f"{key}: {json.encode(value).decode()}" for key, value in settings.items())
 
 
@@ -240,9 +243,6 @@ def _as_json(found: Found, changes: Changes) -> dict[str, object]:
 
 
 def _hand_back(options: Namespace) -> None:
-    from ringipam.features.importing.formats.hostlocal import write
-    from ringipam.features.importing.handback import addresses
-
     _check_local(options)
     written = write(options.directory, addresses(client(options), options.network, warn), warn)
     print_change(

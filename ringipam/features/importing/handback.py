@@ -1,8 +1,10 @@
 """Decides which addresses host-local must not issue when it takes over the networks of this host."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+__lazy_modules__ = ["ringipam"]
 
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+from ringipam import Client
 from ringipam.api.host import NAMED_GATEWAY
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.errors import NotReadyError, RequestError
@@ -14,9 +16,6 @@ from ringipam.model.address import Cidr, Range, address_text, parse_address, par
 from ringipam.model.attachment import NETWORK
 from ringipam.model.lease import BLOCK, CONTAINER, Lease, gateway_id, spare_pool, with_helpers
 from ringipam.model.plan import Pool
-
-if TYPE_CHECKING:
-    from ringipam import Client
 
 RESERVED_MAX = 65_536
 """In one subnet. Each is a file, and host-local reads all of them for each container."""

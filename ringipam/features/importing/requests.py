@@ -1,5 +1,7 @@
 """The requests that make or undo a batch of an import. Each is a number of ordinary requests, which share commits."""
 
+__lazy_modules__ = ["trio"]
+
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -7,6 +9,7 @@ from functools import partial
 from itertools import groupby
 from typing import Annotated, Any, Literal, override
 
+import trio
 from msgspec import Struct, ValidationError, convert, field
 
 from ringipam.api.fields import Timeout, own_labels
@@ -178,8 +181,6 @@ def _spans(addresses: Iterable[int]) -> tuple[Range, ...]:
 
 async def _ask_all(ask: Ask, verbs: Sequence[Verb], at_once: int = AT_ONCE_WITH_OTHERS) -> None:
     """Send requests side by side. After an error no further one begins, and it is raised when all have ended."""
-    import trio
-
     left = enumerate(verbs)
     errors: list[RingIpamError] = []
 

@@ -9,16 +9,19 @@ Pools, groups and machines are shared by name, so deleting one also deletes what
 They are undone only if all hosts answer, and a pool only if nobody else has begun to use it.
 """
 
+__lazy_modules__ = ["ringipam"]
+
 import signal
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from msgspec import json
 from sortedcontainers import SortedDict
 from tqdm import tqdm
 
+from ringipam import Client
 from ringipam.api.leases import LeaseList, Leases
 from ringipam.core.settings import name_of
 from ringipam.errors import DaemonUnreachableError, RequestError, RingIpamError
@@ -31,10 +34,6 @@ from ringipam.model.address import enclosing, parse_address, parse_cidr, parse_i
 from ringipam.model.lease import ANONYMOUS, BLOCK, LASTING, Lease, is_nameless, with_helpers
 from ringipam.model.peers import GONE
 from ringipam.terminal.output import warn
-
-if TYPE_CHECKING:
-    from ringipam import Client
-
 
 BATCH = 500
 """Few enough for one request even if the network is searched for each address."""

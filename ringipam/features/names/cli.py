@@ -1,15 +1,18 @@
 """The commands `names add`, `names lease`, `names claim`, `names list` and `names remove`."""
 
+__lazy_modules__ = ["ringipam", "ringipam.results"]
+
 from argparse import Namespace
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
+from ringipam import Client
 from ringipam.features.names.pattern import NAME_LENGTH_MAX, parse_pattern
 from ringipam.features.names.requests import check_leased_name, check_set
 from ringipam.features.names.sets import SETS_MAX
 from ringipam.model.counts import count_text
 from ringipam.model.lease import DESCRIPTION, FOREIGN, check_new_holder
 from ringipam.model.times import age_text
+from ringipam.results import LeasedNameDict
 from ringipam.terminal.arguments import (
     DAEMON,
     IF_NEEDED,
@@ -25,10 +28,6 @@ from ringipam.terminal.arguments import (
     watching_leases,
 )
 from ringipam.terminal.output import print_change, print_json, print_rows, print_table, size_text, warn
-
-if TYPE_CHECKING:
-    from ringipam import Client
-    from ringipam.results import LeasedNameDict
 
 ADD = (
     "The n-th address of the pool gets the n-th name. A pattern has lower-case letters, digits, '-', classes such as"

@@ -1,7 +1,10 @@
 """The command `open`, which shows the page in a browser."""
 
+__lazy_modules__ = ["webbrowser"]
+
 import os
 import socket
+import webbrowser
 from argparse import Namespace
 from urllib.parse import urlsplit
 
@@ -36,6 +39,4 @@ def _open(options: Namespace) -> None:
         lines.append(f"on another computer, first run: ssh -L {place.port}:{place.netloc} {socket.gethostname()}")
     print_answer(options, page, *lines)
     if has_screen and not options.json:
-        import webbrowser
-
         webbrowser.open(page["url"])

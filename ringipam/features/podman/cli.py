@@ -1,9 +1,12 @@
 """The commands `podman create` and `podman remove`."""
 
+__lazy_modules__ = ["ringipam.features.podman.commands"]
+
 import re
 from argparse import Namespace
 
 from ringipam.errors import RequestError
+from ringipam.features.podman.commands import create, remove
 from ringipam.terminal.arguments import (
     IF_NEEDED,
     JSON,
@@ -64,12 +67,8 @@ def _check_mtu(mtu: int) -> None:
 
 
 def _create(options: Namespace) -> None:
-    from ringipam.features.podman.commands import create
-
     create(options)
 
 
 def _remove(options: Namespace) -> None:
-    from ringipam.features.podman.commands import remove
-
     remove(options)

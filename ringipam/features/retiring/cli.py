@@ -1,12 +1,14 @@
 """The commands `range drain`, `range retire`, `range restore` and `range list CIDR`."""
 
+__lazy_modules__ = ["ringipam.results"]
+
 from argparse import Namespace
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from ringipam.model.address import parse_range
 from ringipam.model.lease import BLOCK, Lease, holder_text, is_cni_gateway, is_gateway_id
+from ringipam.results import LeftDict, RangeStateDict
 from ringipam.terminal.arguments import (
     DAEMON,
     IF_NEEDED,
@@ -22,9 +24,6 @@ from ringipam.terminal.arguments import (
     watching,
 )
 from ringipam.terminal.output import print_change, print_json, print_table, warn
-
-if TYPE_CHECKING:
-    from ringipam.results import LeftDict, RangeStateDict
 
 DRAIN = "Leases and routes stay. Claims, and requests for a smaller subnet or pool inside the range, are still served."
 RETIRE = "It refuses while anything lies there, or a host does not answer. It can be repeated."

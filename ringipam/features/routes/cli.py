@@ -1,17 +1,34 @@
 """The command `routes`, which shows the routes to containers on other hosts, tests and removes them."""
 
+__lazy_modules__ = [
+    "ringipam",
+    "ringipam.features.routes.checking",
+    "ringipam.features.routes.reach",
+    "ringipam.kernel",
+    "ringipam.kernel.netlink",
+    "ringipam.kernel.routes",
+    "ringipam.results",
+]
+
 from argparse import Namespace
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from ringipam import Client
 from ringipam.errors import DaemonUnreachableError, RequestError
+from ringipam.features.routes.checking import check
+from ringipam.features.routes.reach import Routing, Tested, check_hosts
+from ringipam.kernel import firewall, nftables, wireguard
+from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.routes import delete_route, routes
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.apart import tenants_in_plan
 from ringipam.model.counts import count_text
 from ringipam.model.lease import with_helpers
 from ringipam.model.networks import Networks
 from ringipam.model.peers import GONE
+from ringipam.results import RouteDict, TunnelsDict
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -30,12 +47,6 @@ from ringipam.terminal.output import (
     print_table,
     warn,
 )
-
-if TYPE_CHECKING:
-    from ringipam import Client
-    from ringipam.features.routes.reach import Tested
-    from ringipam.results import RouteDict, TunnelsDict
-
 
 TUNNELS = (
     "`on` first tests whether all hosts shake hands with each other, and changes nothing if they do not. They need the"
@@ -74,8 +85,6 @@ def _routes(options: Namespace) -> None:
     if options.check and (options.remove or options.no_test):
         options.wrong_usage("--check goes with neither --remove nor --no-test")
     if options.check:
-        from ringipam.features.routes.checking import check
-
         check(options)
         return
     if options.remove:
@@ -100,8 +109,6 @@ def _routes(options: Namespace) -> None:
 
 
 def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
-    from ringipam.features.routes.reach import Routing, check_hosts
-
     status = daemon.status()
     here = status["peer"]["name"]
     ranges = [parse_cidr(whole["range"]) for whole in status["ranges"]]
@@ -127,10 +134,6 @@ def _way(shown: RouteDict) -> str:
 
 
 def _remove(options: Namespace) -> None:
-    from ringipam.kernel import firewall, nftables, wireguard
-    from ringipam.kernel.netlink import Netlink
-    from ringipam.kernel.routes import delete_route, routes
-
     with suppress(DaemonUnreachableError):
         if client(options).status()["routes"] != "off":
             raise RequestError("the daemon would install the routes again: restart it with --routes off first")

@@ -1,18 +1,21 @@
 """The requests about routes to the containers of other hosts, and their answers."""
 
-from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, override
+__lazy_modules__ = ["ringipam.core.wire.members"]
+
+from typing import Annotated, Literal, NamedTuple, override
 
 from msgspec import Struct
 
 from ringipam.api.cluster import with_a_ring
 from ringipam.api.fields import Timeout
 from ringipam.api.request import Answer, Ask, Outer, Report, Request, about, served
+from ringipam.core.wire.members import Tunnel
 from ringipam.model.address import Cidr, Range
 from ringipam.model.config import RouteMode
 from ringipam.model.networks import Networks
 
-if TYPE_CHECKING:  # every command imports this file, and none needs the wire's codec
-    from ringipam.core.wire.members import Tunnel
+type TunnelEnd = Tunnel
+"""For the fields of classes, which would load the wire's codec. Every command imports this file, and none needs it."""
 
 
 class PrefixOwner(NamedTuple):
@@ -33,7 +36,7 @@ class TunnelHost(NamedTuple):
     name: str
     peer: str
     address: str
-    tunnel: Tunnel | None
+    tunnel: TunnelEnd | None
     """None if it has said nothing since this daemon or its own has started."""
     is_reachable: bool
 
@@ -127,7 +130,7 @@ class ShowRoutes(Request[RoutesReport], frozen=True):
 class TellTunnel(Request[None], frozen=True):
     """Tell all hosts of this host's end of the tunnels."""
 
-    tunnel: Tunnel
+    tunnel: TunnelEnd
 
     is_routine = True
 

@@ -1,10 +1,14 @@
 """The commands `setup` and `uninstall`."""
 
+__lazy_modules__ = ["ringipam.features.setup.installing", "ringipam.features.setup.removing"]
+
 import re
 from argparse import Namespace
 from ipaddress import ip_address
 
 from ringipam.errors import RequestError
+from ringipam.features.setup.installing import set_up
+from ringipam.features.setup.removing import uninstall
 from ringipam.model.address import parse_range
 from ringipam.model.config import PORT_DEFAULT, SYSTEM_DATA, check_timeout, parse_endpoint, peer_endpoint
 from ringipam.model.names import check_name
@@ -137,12 +141,8 @@ def add_commands(commands: Commands) -> None:
 
 
 def _setup(options: Namespace) -> None:
-    from ringipam.features.setup.installing import set_up
-
     set_up(options)
 
 
 def _uninstall(options: Namespace) -> None:
-    from ringipam.features.setup.removing import uninstall
-
     uninstall(options)

@@ -1,9 +1,14 @@
 """The commands about spare addresses: `addresses`, `use` and `responder`."""
 
+__lazy_modules__ = ["ringipam.kernel.echo", "trio"]
+
 from argparse import Namespace
+
+import trio
 
 from ringipam.errors import RequestError
 from ringipam.features.spares.requests import ShowSpares
+from ringipam.kernel.echo import answer_requests
 from ringipam.model.lease import MARKED
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
@@ -62,10 +67,6 @@ def _use(options: Namespace) -> None:
 
 
 def _responder(options: Namespace) -> None:
-    import trio
-
-    from ringipam.kernel.echo import answer_requests
-
     progress.hide()
     print(f"answering at {options.host} port {options.port}", flush=True)
     try:

@@ -1,15 +1,25 @@
 """The commands `token add`, `token list`, `token revoke` and `audit`."""
 
+__lazy_modules__ = [
+    "ringipam",
+    "ringipam.features.tenants.requests",
+    "ringipam.features.tenants.tokens",
+    "ringipam.results",
+]
+
 import json
 import re
 import sys
 import time
 from argparse import ArgumentTypeError, Namespace
-from typing import TYPE_CHECKING
 
+from ringipam import Client
 from ringipam.errors import InUseError, NotFoundError, RequestError
+from ringipam.features.tenants.requests import DURATION_S_MAX
+from ringipam.features.tenants.tokens import ID, without_secrets
 from ringipam.model.counts import count_text
 from ringipam.model.text import typed
+from ringipam.results import AuditLineDict, SharedTokenDict
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -23,10 +33,6 @@ from ringipam.terminal.arguments import (
     watching,
 )
 from ringipam.terminal.output import print_change, print_json, print_rows, warn
-
-if TYPE_CHECKING:
-    from ringipam import Client
-    from ringipam.results import AuditLineDict, SharedTokenDict
 
 UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 FOLLOW_S = 0.5
@@ -66,8 +72,6 @@ def add_commands(commands: Commands) -> None:
 
 
 def _seconds(text: str) -> int:
-    from ringipam.features.tenants.requests import DURATION_S_MAX  # here, so that `--help` starts sooner
-
     match = re.fullmatch("([0-9]{1,9}) ?([smhd])", text.strip())
     if match is None or not int(match[1]):
         raise ArgumentTypeError(f"a time is a number above 0 with s, m, h or d, such as 90d, not {text[:40]!r}")
@@ -125,8 +129,6 @@ def _revoke(options: Namespace) -> None:
 
 def _id_meant(daemon: Client, text: str, *, confirmed: bool) -> str:
     """Return the id of the token that has this id or name. A missing name is "already done" only if all hosts agree."""
-    from ringipam.features.tenants.tokens import ID, without_secrets
-
     known = daemon.tokens()["tokens"]
     named = [token for token in known if token["id"] == text] or [token for token in known if token["name"] == text]
     ids = [token["id"] for token in named if not token["expired"]] or [token["id"] for token in named]

@@ -1,5 +1,7 @@
 """Draws the secrets of new tokens, and connects shared tokens and the audit log to the API."""
 
+__lazy_modules__ = ["ringipam.features.tenants.audit", "ringipam.features.tenants.directory"]
+
 import secrets
 import time
 from collections.abc import AsyncIterator
@@ -11,6 +13,8 @@ from msgspec.structs import asdict
 
 from ringipam.api.cluster import Prime
 from ringipam.errors import NotReadyError, RequestError
+from ringipam.features.tenants.audit import Audit
+from ringipam.features.tenants.directory import SHARED_TOKEN, Directory
 from ringipam.features.tenants.requests import AddToken, AuditReport, NewTokenReport, ShowAudit, StoreToken
 from ringipam.features.tenants.tokens import ID_BYTES, SECRET_BYTES, digest, token_text
 from ringipam.host import Host
@@ -35,8 +39,6 @@ async def open_host(host: Host) -> AsyncIterator[None]:
     if not (config.audit or config.http_shared_tokens):
         yield
         return
-    from ringipam.features.tenants.audit import Audit  # here, so that other daemons start sooner
-
     audit = Audit(config.data_dir)
     hooks.record, hooks.count_unauthorized = audit.record, audit.count_unauthorized
     host.views[ShowAudit] = audit.show
@@ -49,8 +51,6 @@ async def open_host(host: Host) -> AsyncIterator[None]:
 
 
 def _admit_shared_tokens(node: Node, hooks: Hooks) -> None:
-    from ringipam.features.tenants.directory import SHARED_TOKEN, Directory  # here, so that other daemons start sooner
-
     directory = Directory()
 
     def find_caller(token: bytes) -> Caller | None:

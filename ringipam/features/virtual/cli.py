@@ -1,10 +1,13 @@
 """The commands about virtual addresses: `groups`, `move` and `drain`."""
 
+__lazy_modules__ = ["ringipam"]
+
 import time
 from argparse import Namespace
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from ringipam import Client
 from ringipam.errors import RequestTimeoutError
 from ringipam.model.processes import Needs, advice_for, needs_in
 from ringipam.terminal import progress
@@ -22,9 +25,6 @@ from ringipam.terminal.output import (
     print_change,
     print_table,
 )
-
-if TYPE_CHECKING:
-    from ringipam import Client
 
 LEAVE_S, LOOK_S = 15.0, 0.2
 """How long `drain` waits until the addresses have left, and how often it looks."""

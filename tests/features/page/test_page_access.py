@@ -1,9 +1,11 @@
 """A read token and a session of the page can only read. Other pages get nothing from a session."""
 
+import importlib
 import json
 import re
 import sys
 import time
+import webbrowser
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -162,7 +164,7 @@ def test_open_starts_the_browser_or_says_how_to_reach_the_page(served, tmp_path,
     assert main(command) == 0
     said = capsys.readouterr().out
     monkeypatch.setenv("BROWSER", f"sh -c 'echo $0 > {tmp_path}/opened' %s")
-    monkeypatch.delitem(sys.modules, "webbrowser", raising=False)
+    importlib.reload(webbrowser)  # it reads the variable only once
     assert main(command) == 0
 
     assert said.splitlines()[:2] == [url, f"sign in with a token from {served.read_file}"]

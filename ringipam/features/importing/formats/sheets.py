@@ -1,5 +1,7 @@
 """Turns CSV, Markdown, XLSX and XLS into rows of texts, within limits."""
 
+__lazy_modules__ = ["defusedxml.ElementTree", "openpyxl", "openpyxl.utils", "openpyxl.xml.constants", "xlrd"]
+
 import csv
 import io
 import posixpath
@@ -12,6 +14,11 @@ from datetime import datetime
 from itertools import islice, pairwise
 from typing import Any, NamedTuple
 
+import xlrd
+from defusedxml.ElementTree import fromstring
+from openpyxl import load_workbook
+from openpyxl.utils import range_boundaries
+from openpyxl.xml.constants import XLSM, XLSX, XLTM, XLTX
 from tqdm import tqdm
 
 from ringipam.errors import RequestError
@@ -151,9 +158,6 @@ def _of_xlsx(data: bytes, name: str) -> Iterator[Sheet]:
     size = sum(part.file_size for part in archive.infolist())  # no more than that is ever unpacked
     if size > min(UNPACKED_MAX, max(RATIO_MAX * len(data), 4 << 20)):
         raise TooLargeError(f"{name} unpacks to {size >> 20} MB, which is too much: save it as CSV, or split it")
-    from openpyxl import load_workbook
-    from openpyxl.utils import range_boundaries
-
     sheets: list[Any] = load_workbook(io.BytesIO(data), read_only=True, data_only=True, keep_links=False).worksheets
     sheet_files = _sheet_files(archive)
     count = 0
@@ -172,9 +176,6 @@ def _of_xlsx(data: bytes, name: str) -> Iterator[Sheet]:
 
 def _sheet_files(archive: zipfile.ZipFile) -> dict[str, str]:
     """Return the file of each sheet in an XLSX archive, by the sheet's title. openpyxl does not tell it."""
-    from defusedxml.ElementTree import fromstring
-    from openpyxl.xml.constants import XLSM, XLSX, XLTM, XLTX
-
     workbook = "xl/workbook.xml"
     for part in fromstring(archive.read("[Content_Types].xml")).iterfind("{*}Override"):
         if part.get("ContentType") in (XLSX, XLSM, XLTX, XLTM):
@@ -191,8 +192,6 @@ def _sheet_files(archive: zipfile.ZipFile) -> dict[str, str]:
 
 
 def _of_xls(data: bytes, name: str) -> Iterator[Sheet]:
-    import xlrd
-
     book = xlrd.open_workbook(
         file_contents=data,
         logfile=io.StringIO(),
