@@ -11,6 +11,7 @@ import re
 import subprocess
 import sys
 import textwrap
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import NoneType, UnionType
@@ -201,9 +202,10 @@ def _parameter(parameter: inspect.Parameter) -> str:
 
 def _config() -> str:
     parameters = [inspect.Parameter("self", inspect.Parameter.POSITIONAL_OR_KEYWORD)]
+    written = get_annotations(Config, format=Format.STRING)
     for field in sorted(dataclasses.fields(Config), key=lambda field: bool(field.kw_only)):
         kind = inspect.Parameter.KEYWORD_ONLY if field.kw_only else inspect.Parameter.POSITIONAL_OR_KEYWORD
-        hint = WIDER.get(field.name, str(field.type).replace("Path", PATH))
+        hint = WIDER.get(field.name, written[field.name].replace("Path", PATH))
         is_plain = isinstance(field.default, str | int | float | tuple | None)
         default = field.default if is_plain else ...
         parameters.append(inspect.Parameter(field.name, kind, default=default, annotation=hint))
@@ -221,7 +223,7 @@ def sources() -> dict[Path, str]:
     operations = sorted(OPERATIONS, key=lambda operation: operation.name)
     served = [stub.served(operation) for operation in operations if operation.has_method]
     written = [
-        _function(name, inspect.signature(method), inspect.getdoc(method) or "")
+        _function(name, inspect.signature(method, annotation_format=Format.STRING), inspect.getdoc(method) or "")
         for name, method in written_out().items()
     ]
     for operation in operations:

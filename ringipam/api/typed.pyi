@@ -103,8 +103,7 @@ class AsyncMethods:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
         It forms the ring if there is none. Without `subnet`, it raises NotReadyError if silent hosts own half of the
-        range or more. Its `details` have the `hosts`, and a
-        `subnet` with which the call would go on.
+        range or more. Its `details` have the `hosts`, and a `subnet` with which the call would go on.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.
@@ -682,8 +681,7 @@ class BlockingMethods:
         """Make a network of a subnet in which nothing is leased. It can be repeated.
 
         It forms the ring if there is none. Without `subnet`, it raises NotReadyError if silent hosts own half of the
-        range or more. Its `details` have the `hosts`, and a
-        `subnet` with which the call would go on.
+        range or more. Its `details` have the `hosts`, and a `subnet` with which the call would go on.
 
         :param name: The name of the network.
         :param size: The prefix length. Default: 20, or more in a small range.
