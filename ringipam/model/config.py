@@ -216,15 +216,21 @@ def check_ranges(ranges: Sequence[Cidr], option: str) -> None:
             raise RequestError(f"{option} {higher} lies inside {option} {lower}")
 
 
-CONVERTERS: dict[str, Callable[[str, Any], object]] = {
-    "str": as_text,
-    "bool": as_flag,
-    "int": as_integer,
-    "float": as_number,
-    "Path": _as_fixed_path,
-    "tuple[str, ...]": _as_one_or_more,
-    "str | tuple[str, ...]": _as_one_or_more,
-    "dict[str, str]": as_text_mapping,
+def _optional(convert_to: Callable[[str, Any], object]) -> Callable[[str, Any], object]:
+    return lambda name, value: None if value is None else convert_to(name, value)
+
+
+CONVERTERS: dict[object, Callable[[str, Any], object]] = {
+    str: as_text,
+    bool: as_flag,
+    int: as_integer,
+    float: as_number,
+    Path: _as_fixed_path,
+    str | None: _optional(as_text),
+    Path | None: _optional(_as_fixed_path),
+    tuple[str, ...]: _as_one_or_more,
+    str | tuple[str, ...]: _as_one_or_more,
+    dict[str, str]: as_text_mapping,
 }
 """By the type of a field of `Config`: what converts the caller's value to it."""
 
@@ -350,12 +356,9 @@ class Config:
     commands: dict[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        for setting in fields(self):
-            value = getattr(self, setting.name)
-            hint = str(setting.type)
-            convert_to = CONVERTERS.get(hint.removesuffix(" | None"))  # a subclass may have fields of other types
-            if convert_to and not (value is None and hint.endswith(" | None")):
-                object.__setattr__(self, setting.name, convert_to(setting.name, value))
+        for setting in fields(Config):  # a subclass may have fields of other types
+            convert_to = CONVERTERS[setting.type]
+            object.__setattr__(self, setting.name, convert_to(setting.name, getattr(self, setting.name)))
         with naming_arguments(ARGUMENTS):
             self._check()
 

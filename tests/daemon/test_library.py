@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 import tomllib
+from annotationlib import Format
 from contextlib import asynccontextmanager
 from ipaddress import ip_address, ip_interface, ip_network
 from pathlib import Path
@@ -182,7 +183,8 @@ async def test_results_have_the_keys_and_types_that_they_declare(ipam):
     lease = await ipam.allocate("a")
     for name in ("status", "ring", "peers", "conflicts", "usage", "overview", "plan", "why", "history"):
         found = await getattr(ipam, name)(*[lease.address] * (name in ("why", "history")))
-        declared = inspect.signature(getattr(Client, name)).return_annotation.removeprefix("results.")
+        shape = inspect.signature(getattr(Client, name), annotation_format=Format.STRING)
+        declared = shape.return_annotation.removeprefix("results.")
         assert convert(found, getattr(results, declared)) == found, name
 
 

@@ -43,8 +43,8 @@ POOL: dict[str, tuple[str, ...]] = {
 GOOD = {"iprange": RANGE, "name": "h1", "listen": "127.0.0.1:0", "data_dir": "data", "socket": "s"}
 ANYTHING = ("secret", "folder", "nothing", "1", "0660", "text", "")
 """Values for settings that are not in the pool."""
-PATHS = {field.name for field in fields(Config) if "Path" in str(field.type)}
-FLAGS = {field.name for field in fields(Config) if field.type == "bool"}
+PATHS = {field.name for field in fields(Config) if field.type in (Path, Path | None)}
+FLAGS = {field.name for field in fields(Config) if field.type is bool}
 
 
 def launch(directory: Path, chosen: dict[str, str]) -> int:
