@@ -133,7 +133,7 @@ explore: env     ## try every order of events in small worlds
 # atheris has no build for Python 3.15, so it gets an environment of its own.
 fuzz:            ## run each fuzzing target for FUZZ_SECONDS, with python3.14; `make test` repeats what failed
 	$(FUZZ_PYTHON) -m venv build/fuzz
-	build/fuzz/bin/pip install --quiet -c $(CONSTRAINTS) --editable '.[dev,fuzz]'
+	build/fuzz/bin/pip install --quiet --ignore-requires-python -c $(CONSTRAINTS) --editable '.[dev,fuzz]'
 	build/fuzz/bin/python tests/fuzz/campaign.py $(FUZZ_SECONDS)
 
 soak: env        ## run three hosts for an hour with random kills and network cuts; needs root
