@@ -11,13 +11,16 @@ from pathlib import Path
 
 import pytest
 from release import LATEST, Release
-from write_data import schema
+from write_data import MANY_POOLS, has_floor, many_pools, schema
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
 
 from clients import Clients
 from daemons import until
 from lab import RINGIPAM, Host, Lab, leases_of, run
+
+from ringipam.core.wire.limits import PROTOCOL_MAX
+from ringipam.node.store.schema import AFTER_PROMISE
 
 pytestmark = [pytest.mark.long, pytest.mark.root]
 
@@ -133,8 +136,16 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
         yield lab
 
 
+def raise_the_floor(hosts: list[Upgradable], plan: Path) -> None:
+    plan.write_text(many_pools(MANY_POOLS))
+    hosts[0].cli("range", "add", "10.64.0.0/16", "--yes")
+    hosts[0].cli("apply", str(plan), "--merge", "--yes")
+    until("all hosts have the floor", lambda: all(has_floor(host.data) for host in hosts), 60)
+
+
 @pytest.mark.feature("virtual")
-def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_promised", [False, True], ids=["without a floor", "with a floor"])
+def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path, has_promised: bool) -> None:
     old = Release(LATEST, tmp_path).program
     hosts: list[Upgradable] = lab.hosts  # type: ignore[assignment]
     for host in hosts:
@@ -144,6 +155,8 @@ def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path) ->
     first.cli("prime")
     (tmp_path / "plan").write_text(PLAN)
     first.cli("apply", str(tmp_path / "plan"), "--yes")
+    if has_promised:
+        raise_the_floor(hosts, tmp_path / "pools")
     lasting = {
         "user:bob": first.cli("allocate", "--user", "bob"),
         "machine:m1": first.cli("allocate", "--machine", "m1"),
@@ -170,14 +183,17 @@ def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path) ->
 
         serves("before")
         before = schema(first.data)
+        assert (before == AFTER_PROMISE) is has_promised
         for host in hosts:
             step(host, RINGIPAM, f"{host.name}-upgraded")
+        assert {peer["protocol"] for peer in first.view("peers")["peers"]} == {PROTOCOL_MAX}
         if schema(first.data) == before:
             for host in hosts:
                 step(host, old, f"{host.name}-back")
 
     load.check()
-    assert first.json("export") == plan
+    assert [host.json("export") for host in hosts] == [plan] * len(hosts)
+    assert [has_floor(host.data) for host in hosts] == [has_promised] * len(hosts)
     found = {lease["address"]: lease["id"] for host in hosts for lease in leases_of(host)}
     assert found.items() >= load.held.items()
     assert len(found) == len(load.held) + len(lasting)
