@@ -80,7 +80,7 @@ class NoGuestOnTwoHosts(Checker):
 
     @override
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
-        moves = getattr(host.peer, "moves", None)  # the release before has none
+        moves = getattr(host.peer, "moves", None)  # a `ReleasedPeer` shows none
         if moves is None:
             return
         if moves.is_leaving:
