@@ -88,7 +88,8 @@ class ReleasedPeer:
         self._ring: Ring | None = None
         self.space = _View(self._peer.space, core.ours)
         self.register = _View(self._peer.register, core.ours)
-        self.shared = self.planned = _View(self._peer.shared, core.ours)
+        self.shared = _View(self._peer.shared, core.ours)
+        self.planned = _View(self._peer.planned, core.ours)
 
     def start(self, now: int) -> list[Effect]:
         return self._effects(self._peer.start(now))
