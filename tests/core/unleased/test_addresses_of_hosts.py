@@ -5,6 +5,7 @@ from support.holders import allocate_all, apply, in_doubt, leased
 from support.solo import ip
 from support.verbs import answer, refusal, restart, submit, warnings
 
+from ringipam.api.cluster import RemovePeers
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.api.views import Why
@@ -103,14 +104,18 @@ def test_a_host_that_was_down_gets_no_address_of_another_one_before_it_has_heard
     refusal(world, "h3", claim, InUseError)
 
 
-def test_a_claim_on_the_owner_of_the_address_waits_for_its_first_documents() -> None:
+def test_a_claim_of_a_resting_address_waits_for_the_owners_first_documents() -> None:
     """The owner asks for no grant, so no donor can tell it that the address is another host's own."""
-    world, address = World(copies=2, checked=False), ip("10.0.0.9")
+    world = World(1, hosts=4, init="consensus=4", copies=2, checked=False)
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     world.run_for(5_000)
+    address = leased(answer(world, "h4", Allocate("gone", None, 20_000))).at + 5
+    world.crash("h4")
+    world.run_for(15_000)
+    answer(world, "h1", RemovePeers(("h4",), 10_000, off=True))  # what h1 takes over rests
     world.crash("h1")
     answer(world, "h2", LookAround((), (), {address: OWN}, {}))
-    world.run_for(20_000)
+    world.run_for(7_000)
 
     world.restart("h1")
     for _ in range(4):

@@ -66,10 +66,10 @@ def test_the_lower_limit_holds_while_a_member_is_silent() -> None:
     assert answer(world, "h1", ShowPlan()) == before
 
 
-def test_a_dry_run_leaves_the_way_back_open() -> None:
+def test_a_dry_run_asks_for_no_promise() -> None:
     world = ring()
 
-    assert "go back" in answer(world, "h1", Apply(plan_of(300), dry_run=True))["notes"][0]
+    assert "every member must answer" in answer(world, "h1", Apply(plan_of(300), dry_run=True))["notes"][0]
     world.run_for(10_000)
     assert not any(host.peer.shared.floor.promised for host in world.hosts.values())
 
