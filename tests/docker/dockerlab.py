@@ -15,14 +15,15 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+import warm
 from daemons import until
+from lab import RINGIPAM, WITHOUT_WAIT
 
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_bridge, add_veth, delete_link, set_up
@@ -61,10 +62,6 @@ def slow(call):
 Driver.{call} = slow(Driver.{call})
 """
 """Makes the daemon create a file when Docker makes a call, and never answer the call."""
-MAIN = """
-from ringipam.cli import main
-raise SystemExit(main())
-"""
 PLUGIN = "/run/docker/plugins/ringipam.sock"
 USUAL = "/run/ringipam/ringipam.sock"
 IMAGE = "bb"
@@ -82,15 +79,11 @@ class CommandError(AssertionError):
     """A command failed. The message is what it printed on standard error."""
 
 
-def run(*command: str, input_bytes: bytes | None = None) -> str:
-    done = subprocess.run(command, input=input_bytes, capture_output=True, check=False, timeout=120)
+def run(*command: str, input_text: str | None = None) -> str:
+    done = warm.run(command, input_text, timeout=120)
     if done.returncode:
-        raise CommandError(done.stderr.decode().strip() or f"{command} exited {done.returncode}")
-    return done.stdout.decode()
-
-
-def _children(pid: int) -> list[int]:
-    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+        raise CommandError(done.stderr.strip() or f"{command} exited {done.returncode}")
+    return done.stdout
 
 
 class Unix(http.client.HTTPConnection):
@@ -126,7 +119,7 @@ class Host:
         self.directory.mkdir()
         self.options: tuple[str, ...] = ()
         """Additional options of the ringipam daemon."""
-        self.source = Path(__file__).parents[2]
+        self.program: tuple[str, ...] = RINGIPAM
         """Where the daemon's package is. An earlier release has another place."""
         self._first: subprocess.Popen[bytes] | None = None
         self._pid = 0
@@ -146,7 +139,7 @@ class Host:
             ["nsenter", f"--net=/run/netns/{self.namespace}", "unshare", *flags, "sh", "-c", script]
         )
         first = self._first
-        self._pid = until("a process of its own", lambda: _children(first.pid), 60)[0]
+        self._pid = until("a process of its own", lambda: warm.children(first.pid), 60)[0]
         until("its own /run", Path(f"/proc/{self._pid}/root/run/booted").exists, 60)
 
     def cut_power(self) -> None:
@@ -223,7 +216,7 @@ class Host:
     def end_docker(self, how: signal.Signals = signal.SIGTERM) -> None:
         """End the engine. After SIGKILL its containers continue to run."""
         assert self._docker is not None
-        for pid in _children(self._docker.pid):
+        for pid in warm.children(self._docker.pid):
             os.kill(pid, how)
         self._docker.wait(60)
         self._docker = None
@@ -240,8 +233,8 @@ class Host:
             shutil.copy(str(shutil.which("busybox")), root / "bin/busybox")
             for applet in ("sh", "sleep", "ping", "ip"):
                 (root / "bin" / applet).symlink_to("busybox")
-        image = subprocess.run(["tar", "-C", str(root), "-c", "."], capture_output=True, check=True).stdout
-        run("docker", "-H", f"unix://{self.docker_socket}", "import", "-", IMAGE, input_bytes=image)
+            run("tar", "-C", str(root), "-cf", f"{root}.tar", ".")
+        self.docker("import", f"{root}.tar", IMAGE)
 
     def network(self, name: str, *options: str) -> str:
         """Create a network with this IPAM driver, and return its id."""
@@ -282,22 +275,22 @@ class Host:
         told = () if plugin is None else ("--docker-plugin", plugin)
         self._usual = plugin is None
         socket_path = Path(USUAL) if self._usual else self.socket
+        if not (self.directory / "ringipam.log").exists():
+            more += WITHOUT_WAIT
         self.daemon = self._launch("ringipam", socket_path, *where, *told, *peers, more=more)
         if wait:
             until(f"ringipam answers: {self.log}", self.answers, 60)
 
     def _launch(self, name: str, socket_path: Path, *options: str, more: str = "") -> subprocess.Popen[bytes]:
         command = self._enter(
-            *(sys.executable, "-c", QUICK + more + MAIN, "launch"),
+            *(*self.program, "launch"),
             *("--iprange", self.lab.iprange, "--name", self.name, *self.options),
             *("--data-dir", str(self.directory / name), "--cni-dir", str(self.directory / f"{name}-cni")),
             *("--socket", str(socket_path), *options),
             processes=False,
         )
-        # Entering a mount namespace changes the working directory, from which the package would be imported.
-        environment = {**os.environ, "PYTHONPATH": str(self.source)}
         with (self.directory / f"{name}.log").open("ab") as log:
-            return subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+            return warm.start(warm.with_prelude(command, QUICK + more), stdout=log, stderr=log)
 
     def other_ringipam(self, *options: str) -> subprocess.Popen[bytes]:
         """Start a second daemon on this host. The caller ends it."""

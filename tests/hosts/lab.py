@@ -17,7 +17,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+import warm
 from daemons import ask, until
+from warm_process import PASSWORD
 
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_bridge, add_veth, set_down, set_up
@@ -30,11 +32,17 @@ _serial = itertools.count()
 START_S = 60.0
 """The limit for the start of a daemon on a machine that runs many tests."""
 RINGIPAM = (sys.executable, "-m", "ringipam")
+WITHOUT_WAIT = """
+import dataclasses
+from ringipam import daemon
+daemon.ENVIRONMENT = dataclasses.replace(daemon.ENVIRONMENT, older_ring_ms=1)
+"""
+"""Makes a daemon skip its wait for an older ring. With 0, it would behave as a daemon on loopback."""
 
 
 def run(*command: str, check: bool = True, input_text: str | None = None) -> str:
     """Run a command and return its output. If it fails, its errors are in the exception."""
-    done = subprocess.run(command, capture_output=True, text=True, input=input_text, check=False)
+    done = warm.run(command, input_text)
     if check and done.returncode:
         raise AssertionError(f"{' '.join(command)} exited {done.returncode}: {done.stderr.strip()}")
     return done.stdout
@@ -55,6 +63,8 @@ class Host:
     directory: Path
     daemon: subprocess.Popen[str] | None = None
     containers: list[str] = field(default_factory=list)
+    waits_for_older_ring: bool = False
+    """A host's first daemon does not wait, unless a test sets this. Later daemons do, as they may have lost a disk."""
 
     @property
     def name(self) -> str:
@@ -98,12 +108,21 @@ class Host:
     def launch(self, *options: str, wait: bool = True) -> None:
         """Start the daemon and wait until it answers. It gets the lab's password, unless `options` have other
         credentials."""
-        if not any(option in ("--insecure", "--ca", "--password-file") for option in options):
-            options = ("--password-file", str(self.lab.password), *options)
-        with (self.directory / "log").open("a") as log:
-            self.daemon = subprocess.Popen(self.command(*options), stdout=log, stderr=log, text=True)
+        if any(option.startswith("consensus=") for option in options):
+            self.waits_for_older_ring = True  # meanwhile the hosts meet. A majority would not wait for the last host
+        self.spawn(*options)
         if wait:
             until(f"{self.name} answers: {self.log}", self.answers, START_S)
+
+    def spawn(self, *options: str) -> None:
+        if not any(option in ("--insecure", "--ca", "--password-file") for option in options):
+            options = ("--password-file", str(self.lab.password), *options)
+        command = self.command(*options)
+        if not self.waits_for_older_ring:
+            command = warm.with_prelude(command, WITHOUT_WAIT)
+        self.waits_for_older_ring = True
+        with (self.directory / "log").open("a") as log:
+            self.daemon = warm.start(command, stdout=log, stderr=log, text=True)
 
     def answers(self) -> bool:
         if self.daemon is not None and self.daemon.poll() is not None:
@@ -128,12 +147,7 @@ class Host:
 
     def fails(self, *arguments: str) -> tuple[int, str]:
         """Run a command that should fail. Returns its exit status and standard error."""
-        done = subprocess.run(
-            [*RINGIPAM, arguments[0], "--socket", str(self.socket), *arguments[1:]],
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        done = warm.run([*RINGIPAM, arguments[0], "--socket", str(self.socket), *arguments[1:]])
         return done.returncode, done.stderr.strip()
 
     def http(self, method: str, path: str, body: str = "") -> tuple[int, str]:
@@ -228,7 +242,7 @@ class Lab:
         self.switch = f"{self._prefix}-sw"
         self.password = directory / "password"
         self.password.touch(0o600)
-        self.password.write_text("correct horse battery staple\n")
+        self.password.write_text(f"{PASSWORD}\n")
         self.hosts = [host_type(self, n, f"{self._prefix}-h{n}", directory / f"h{n}") for n in range(1, hosts + 1)]
 
     def __enter__(self) -> Self:
@@ -276,11 +290,12 @@ class Lab:
         return [other.endpoint for other in self.hosts if other is not host]
 
     def launch_all(self, *options: str) -> None:
-        """Launch every host with the addresses of the others, and wait until all answer."""
+        """Launch every host with the addresses of the others, and wait until all answer and have met."""
         for host in self.hosts:
-            host.launch(*options, *self.peers_of(host), wait=False)
+            host.spawn(*options, *self.peers_of(host))
         for host in self.hosts:
             until(f"{host.name} answers: {host.log}", host.answers, START_S)
+        until("all hosts have met", lambda: all(host.alive() == len(self.hosts) - 1 for host in self.hosts), START_S)
 
 
 def rings_equal(hosts: Sequence[Host]) -> bool:

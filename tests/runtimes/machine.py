@@ -19,17 +19,16 @@ from typing import Any
 
 from daemons import until
 from lab import Host, Lab, run
+from warm import children, with_prelude
 
 PLUGINS = Path("/usr/lib/cni")
 
-# Makes the daemon look for gone containers twice a second. CHECK_INTERVAL_S must be set before the CLI is imported.
 IMPATIENT = """
-import sys
-from ringipam.runtimes.cni import reaper
-reaper.CHECK_INTERVAL_S = 0.5
-from ringipam.cli import main
-sys.exit(main(sys.argv[1:]))
+import functools
+from ringipam import assembly
+assembly.open_cni = functools.partial(assembly.open_cni, check_interval_s=0.5)
 """
+"""Makes the daemon look for gone containers twice a second."""
 
 # Prints its process id as seen from outside, creates the machine's mounts, and waits. While the shell waits, it reaps
 # every orphan.
@@ -73,9 +72,7 @@ class Machine(Host):
         return self.directory / "disk"
 
     def command(self, *options: str) -> list[str]:
-        ordinary = super().command(*options)
-        at = ordinary.index("-m")
-        return [*ordinary[:at], "-c", IMPATIENT, *ordinary[at + 2 :]]
+        return with_prelude(super().command(*options), IMPATIENT)
 
     def answers(self) -> bool:
         """Return whether the daemon answers.
@@ -112,13 +109,12 @@ class Machine(Host):
         if self.power is None:
             return
         os.kill(self.first_pid, signal.SIGKILL)
-        self.power.wait(timeout=20)
+        processes: list[subprocess.Popen[Any]] = [*self.entered, *([self.daemon] if self.daemon else [])]
+        for process in (*processes, self.power):  # the first process of a machine ends after all others
+            process.wait(timeout=20)
         assert self.power.stdout is not None
         self.power.stdout.close()
         self.power = None
-        processes: list[subprocess.Popen[Any]] = [*self.entered, *([self.daemon] if self.daemon else [])]
-        for process in processes:
-            process.wait(timeout=20)
         self.entered, self.daemon = [], None
         self.socket.unlink(missing_ok=True)
         self._remove_cgroups()
@@ -173,7 +169,7 @@ class Machine(Host):
         self.run("sh", "-c", 'cat > "$1"', "sh", path, input_text=text)
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> int:
-        """End the daemon and return its exit status. It is a child of the command that entered the machine."""
+        """End the daemon and return its exit status."""
         assert self.daemon is not None
         status = Running(self.daemon).stop(how)
         self.daemon = None
@@ -204,14 +200,16 @@ def powered(directory: Path, machines: int, iprange: str) -> Iterator[Site]:
 
 @dataclass
 class Running:
-    """A process in a machine, started from outside by a command that waits for it."""
+    """A process in a machine, started from outside."""
 
     entered: subprocess.Popen[str] | subprocess.Popen[bytes]
 
     def pid(self) -> int:
         """Return the process's id as seen from outside."""
-        children = Path(f"/proc/{self.entered.pid}/task/{self.entered.pid}/children")
-        return int(until("it runs in the machine", lambda: children.read_text().split())[0])
+        pid = self.entered.pid
+        if Path(f"/proc/{pid}/comm").read_text() != "nsenter\n":
+            return pid
+        return until("it runs in the machine", lambda: children(pid))[0]
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> int:
         if self.entered.poll() is None:

@@ -1,9 +1,7 @@
 """Where a real daemon sends the questions that it cannot answer, and what happens to them at a start (docs/dns.md)."""
 
 import json
-import os
 import re
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -17,8 +15,8 @@ from support.lookers import build_lookers
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
 
-from daemons import until, warnings
-from machine import Machine, Running, Site, missing, powered
+from daemons import stopped, until, warnings
+from machine import Machine, Site, missing, powered
 
 LACKING = missing("dig", "dnsmasq", "iptables", "nft", "gcc", "musl-gcc")
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -135,19 +133,14 @@ def test_a_question_waits_for_the_names_after_a_start(site: Site) -> None:
     web = h2.allocate("web").partition("/")[0]
     until("h1 knows the name", lambda: short(h1.run, "web") == [web])
     h1.stop()
-    other = Running(h2.daemon).pid()
 
-    os.kill(other, signal.SIGSTOP)
-    try:
+    with stopped(h2.daemon):
         h1.launch(*DNS, h2.endpoint, wait=False)
         until("the socket is open", lambda: SERVER in h1.run("ss", "-lnu"), 60)
         asking = subprocess.Popen(
             [*h1.inside, "dig", f"@{SERVER}", "+tries=1", "+time=9", "web"], stdout=subprocess.PIPE
         )
         assert short(h1.run, OUTSIDE) == [OUTSIDE_ADDRESS], "other questions do not wait"
-    finally:
-        os.kill(other, signal.SIGCONT)
-        h2.daemon.send_signal(signal.SIGCONT)  # nsenter stops with its child
 
     answer = asking.communicate(timeout=30)[0].decode()
     assert web in answer or int(re.findall(r"Query time: (\d+)", answer)[0]) > 2_500, "only an overload takes longer"

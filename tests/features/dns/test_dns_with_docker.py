@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import warm
 from resolving import OUTSIDE, OUTSIDE_ADDRESS, SERVER, dig, short, upstream
 from support.lookers import build_lookers
 
@@ -40,9 +41,7 @@ def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[DockerLab]:
 
 
 def command(host: Host, *arguments: str) -> subprocess.CompletedProcess[str]:
-    source = f"PYTHONPATH={Path(__file__).parents[3]}"
-    ringipam = "env", source, sys.executable, "-m", "ringipam", *arguments, "--socket", str(host.socket)
-    return subprocess.run(host.inside(*ringipam), stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    return warm.run(host.inside(*host.program, *arguments, "--socket", str(host.socket)), input_text="")
 
 
 def does(host: Host, *arguments: str):

@@ -13,6 +13,7 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "docker"))
 
 from daemons import answer, until
 from dockerlab import IMAGE, CommandError, DockerLab, Host, missing, run, speak
+from lab import RINGIPAM
 
 __all__ = ["CommandError", "Host", "speak"]
 
@@ -26,7 +27,8 @@ def docker_hosts(second: Path | None = None) -> Iterator[Pair]:
     """Two hosts with DNS. `second` is the source of another release for h2."""
     with DockerLab(2, "10.32.0.0/16") as lab:
         h1, h2 = lab.hosts
-        h2.source = second or h2.source
+        if second is not None:
+            h2.program = "env", f"PYTHONPATH={second}", *RINGIPAM
         (lab.directory / "resolv.conf").touch()
         for host in lab.hosts:
             host.enter("mount", "--bind", str(lab.directory / "resolv.conf"), "/etc/resolv.conf")
@@ -50,8 +52,7 @@ def view(host: Host, name: str):
 
 def ringipam(host: Host, *arguments: str) -> str:
     """Run a command of the host's release."""
-    program = "env", f"PYTHONPATH={host.source}", sys.executable, "-m", "ringipam"
-    return run(*host.inside(*program, *arguments, "--socket", str(host.socket)))
+    return run(*host.inside(*host.program, *arguments, "--socket", str(host.socket)))
 
 
 def await_network(host: Host, name: str) -> None:

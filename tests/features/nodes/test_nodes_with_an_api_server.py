@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 from control_plane import PROGRAMS, ControlPlane, control_plane
 from daemons import until, warnings
-from lab import RINGIPAM, START_S, Host, Lab, assert_no_address_twice
+from lab import START_S, Host, Lab, assert_no_address_twice
+from warm import with_prelude
 
 LACKING = ", ".join(program for program in PROGRAMS if shutil.which(program) is None)
 pytestmark = [pytest.mark.beyond_ci, pytest.mark.root, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -21,10 +22,8 @@ pytestmark = [pytest.mark.beyond_ci, pytest.mark.root, pytest.mark.skipif(bool(L
 SILENT_S = 120 if os.environ.get("RINGIPAM_REAL_TIME") else 12
 PATIENCE_S = 2 * SILENT_S + 60
 IMPATIENT = f"""
-from ringipam.cli import main
 from ringipam.features.nodes import removing
 removing.SILENT_MS, removing.INTERVAL_MS = {SILENT_S * 1000}, {SILENT_S * 500}
-raise SystemExit(main())
 """
 NO_ENGINE = "--docker-api", "none", "--docker-plugin", "none"
 CANNOT_LIST = "cannot list the Nodes at the Kubernetes API server 192.168.77.6:6443: "
@@ -32,10 +31,7 @@ CANNOT_LIST = "cannot list the Nodes at the Kubernetes API server 192.168.77.6:6
 
 class ImpatientHost(Host):
     def command(self, *options: str) -> list[str]:
-        command = super().command(*NO_ENGINE, *options)
-        at = command.index(RINGIPAM[0]) + 1
-        command[at : at + 2] = "-c", IMPATIENT
-        return command
+        return with_prelude(super().command(*NO_ENGINE, *options), IMPATIENT)
 
 
 @pytest.fixture
