@@ -19,8 +19,9 @@ CONSTRAINTS = ROOT / ".ci/constraints.txt"
 def dependencies() -> list[Requirement]:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     lines = list(project["dependencies"])
-    for extra in project["optional-dependencies"].values():
-        lines += extra
+    for name, extra in project["optional-dependencies"].items():
+        if name != "fuzz":  # it is for another Python than the constraints
+            lines += extra
     return [requirement for requirement in map(Requirement, lines) if requirement.name != "ringipam"]
 
 
