@@ -2,8 +2,8 @@
 
 from contextlib import suppress
 from ipaddress import ip_address
-from typing import TYPE_CHECKING
 
+import ringipam.host  # it imports this file, so `Host` does not exist yet
 from ringipam.api.guest import HostOffer
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.links import mtu_of
@@ -11,11 +11,8 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import ELSEWHERE, mtu_towards
 from ringipam.model.lease import Lease
 
-if TYPE_CHECKING:
-    from ringipam.host import Host
 
-
-async def find_offer(host: Host, lease: Lease, is_on_lan: bool) -> HostOffer:
+async def find_offer(host: ringipam.host.Host, lease: Lease, is_on_lan: bool) -> HostOffer:
     """A guest on a LAN sends its packets past this host, so neither the tunnels nor a link-local server serve it."""
     mtu = None if is_on_lan or host.tunnel_mtu is None else await host.tunnel_mtu()
     with suppress(OSError):  # an interface has gone, or the host is short of memory

@@ -522,7 +522,7 @@ def test_a_plugin_of_the_host_is_never_replaced(
         (there / "ptp").write_text("came meanwhile")
         carry_out(planned)
 
-    monkeypatch.setattr(installation, "carry_out", overtaken)
+    monkeypatch.setattr("ringipam.cli.install.carry_out", overtaken)
 
     assert install(plugins, "--force").status == 0
 
