@@ -298,7 +298,7 @@ def _parameters(function: Callable[..., object]) -> Surface:
         if one.kind in (one.KEYWORD_ONLY, one.POSITIONAL_OR_KEYWORD):
             found[f"({one.name}=)"] = {}
         if one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD):
-            found[f"({one})"] = {}
+            found[f"({one.replace(annotation=one.empty)})"] = {}
         elif one.default is one.empty:
             found[f"{DEMAND}needs {one.name}"] = {}
         elif isinstance(one.default, PLAIN):
