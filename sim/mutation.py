@@ -110,13 +110,19 @@ def _compiled(function: FunctionType, edits: Sequence[Edit]) -> CodeType:
             where = f"{function.__code__.co_filename}:{function.__code__.co_firstlineno}"
             raise ValueError(f"{edit.old!r} does not stand once in {name} ({where}), which begins with {source[:80]!r}")
         source = source.replace(edit.old, edit.new)
-    module = compile(source, f"<{name}, broken>", "exec")
-    codes = [code for code in module.co_consts if isinstance(code, CodeType) and code.co_name == function.__name__]
+    scope = compile(source, f"<{name}, broken>", "exec")
+    if function.__type_params__:
+        [scope] = _codes_in(scope, f"<generic parameters of {function.__name__}>")
+    codes = _codes_in(scope, function.__name__)
     if len(codes) != 1 or codes[0].co_freevars != function.__code__.co_freevars:
         raise ValueError(f"{name} cannot be edited: it is not a plain function")
     if undefined := sorted(_global_names(codes[0]) - function.__globals__.keys() - vars(builtins).keys()):
         raise ValueError(f"the edit of {name} uses {', '.join(undefined)}, which is not defined there")
     return codes[0]
+
+
+def _codes_in(scope: CodeType, name: str) -> list[CodeType]:
+    return [code for code in scope.co_consts if isinstance(code, CodeType) and code.co_name == name]
 
 
 def _global_names(code: CodeType) -> set[str]:

@@ -15,6 +15,7 @@ from pkgutil import iter_modules
 import pytest
 
 from ringipam.core.ownership.donor import Donor
+from ringipam.core.rng import Rng
 from ringipam.errors import RequestError
 from sim.__main__ import main
 from sim.assembly import World
@@ -47,6 +48,13 @@ def test_every_edit_fits_the_source() -> None:
     for name in (*TESTED, *MUTANTS):
         with applied(name):
             pass
+
+
+def test_a_function_with_type_parameters_can_be_edited() -> None:
+    with edited([Edit(Rng.pick, "return ", "return 'edited' if choices else ")]):
+        assert Rng(1).pick(["own"]) == "edited"
+
+    assert Rng(1).pick(["own"]) == "own"
 
 
 @pytest.mark.parametrize("new", ["if stale:", "if any(stale for _ in range(number)):"])
