@@ -62,9 +62,9 @@ def test_a_password_keeps_its_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert presented(f"{password}\r\n".encode()) == password.encode()
     assert presented(password.encode("utf-8-sig")) == password.encode("utf-8-sig")
     assert presented(password.encode("utf-16")) == password.encode()
-    assert presented("Büro\r\n".encode("latin-1")) == "Büro".encode()
-    with pytest.raises(RequestError, match="it is not text"):
-        presented(b"a\n\xe4\x02\x9b")
+    for data in "Büro".encode("latin-1"), "Büro".encode("utf-16-le"), "Büro".encode("utf-16")[:-1], b"a\n\xe4\x02\x9b":
+        with pytest.raises(RequestError, match="save it as UTF-8 without a byte order mark"):
+            presented(data)
 
 
 @pytest.mark.parametrize(

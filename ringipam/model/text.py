@@ -53,13 +53,13 @@ def _limited(data: bytes, name: str) -> bytes:
 
 def decode(data: bytes, name: str) -> str:
     """Return text with `\\n` as line end, plain spaces and nothing invisible, or raise RequestError about `name`."""
-    text = decode_exactly(data, name).replace("\r\n", "\n").replace("\r", "\n")
+    text = _decode_exactly(data, name).replace("\r\n", "\n").replace("\r", "\n")
     if "\0" in text:
         raise RequestError(f"cannot read {name}: it is not text")
     return plain(text)
 
 
-def decode_exactly(data: bytes, name: str) -> str:
+def _decode_exactly(data: bytes, name: str) -> str:
     """Return the characters of UTF-8, UTF-16 or UTF-32 as they are, or raise RequestError about `name`.
 
     Without a byte order mark, UTF-16 and UTF-32 must begin with a Latin character. Other encodings cannot be told

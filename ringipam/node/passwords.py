@@ -3,23 +3,26 @@
 A host whose key differs from the others' is locked out. So a file must give the same key under every locale and in
 every release, and the rules here do not follow those for other text: nothing is tidied up, and whatever is valid UTF-8
 is read as that. This includes a byte order mark, and the zero bytes of UTF-16 that has only ASCII and no mark.
+UTF-16 and UTF-32 are otherwise read only with a mark. No encoding is guessed.
 """
 
 import codecs
-import re
-from contextlib import suppress
 from pathlib import Path
 
 from ringipam.errors import RequestError
 from ringipam.log import get_logger
-from ringipam.model.text import decode_exactly, read_bytes
+from ringipam.model.text import read_bytes
 
 _log = get_logger(__name__)
 
 PASSWORDS_MAX = 4
-MARKS = (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
-"""The mark of UTF-32-LE begins with that of UTF-16-LE."""
-LATIN_1_TEXT = re.compile(rb"[\t\n\r\x20-\x7e\xa0-\xff]*")
+ENCODINGS = {
+    codecs.BOM_UTF32_LE: "utf-32",  # before UTF-16, as it begins with that mark
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+"""By their byte order marks. No valid UTF-8 begins with one of them."""
 
 
 def read_passwords(path: Path) -> list[bytes]:
@@ -37,16 +40,9 @@ def read_passwords(path: Path) -> list[bytes]:
 
 
 def _decode(data: bytes, name: str) -> str:
-    with suppress(UnicodeDecodeError):
-        return data.decode()
-    if data.startswith(MARKS):
-        return decode_exactly(data, name)
-    # A password can begin with any character, so its first bytes do not show UTF-16. The zeros beside ASCII do.
-    even, odd = data[:512:2], data[1:512:2]
-    for high, low, mark in ((odd, even, codecs.BOM_UTF16_LE), (even, odd, codecs.BOM_UTF16_BE)):
-        if high.count(0) > len(high) / 2 > low.count(0):
-            return decode_exactly(mark + data, name)
-    # Random bytes are refused, as a line end among them would leave a short password.
-    if LATIN_1_TEXT.fullmatch(data):
-        return data.decode("latin-1")
-    raise RequestError(f"cannot read {name}: it is not text: save it as UTF-8")
+    encoding = next((encoding for mark, encoding in ENCODINGS.items() if data.startswith(mark)), "utf-8")
+    try:
+        return data.decode(encoding)
+    except UnicodeDecodeError:
+        advice = "save it as UTF-8 without a byte order mark"
+        raise RequestError(f"cannot read {name}: it is not text in {encoding.upper()}: {advice}") from None

@@ -1,4 +1,7 @@
-"""A password file gives the key that it gave in the release before, so that no upgrade locks a host out."""
+"""A password file gives the key that it gave in the release before, so that no upgrade locks a host out.
+
+A file whose encoding that release has guessed is refused, and the advice leads to the same key.
+"""
 
 import json
 import os
@@ -30,11 +33,11 @@ for file in Path(sys.argv[1]).glob("*.password"):
     try:
         tls.contexts(Config("10.0.0.0/24", password_file=file, data_dir=sys.argv[1]))
         found[file.stem] = given
-    except RequestError:
-        pass
+    except RequestError as error:
+        found[file.stem] = error.message
 print(json.dumps([locale.getpreferredencoding(), found]))
 """
-"""Prints the locale's encoding, and for each file that is accepted, all that its keys are derived from."""
+"""Prints the locale's encoding, and for each file all that its keys are derived from, or why it is refused."""
 
 TEXTS = {
     "ascii": "correct horse\r\n",
@@ -44,15 +47,25 @@ TEXTS = {
 }
 ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32")
 FILES = {f"{name} in {encoding}": text.encode(encoding) for name, text in TEXTS.items() for encoding in ENCODINGS}
+FILES["umlaut in latin-1"] = TEXTS["umlaut"].encode("latin-1")
 FILES["umlaut in utf-16-be with a mark"] = f"\ufeff{TEXTS['umlaut']}".encode("utf-16-be")
-LATIN_1 = "umlaut in latin-1"
+FILES["umlaut in utf-32-be with a mark"] = f"\ufeff{TEXTS['umlaut']}".encode("utf-32-be")
+FILES["ascii in utf-32-le"] = TEXTS["ascii"].encode("utf-32-le")
+GUESSED = (
+    "umlaut in latin-1",
+    "umlaut in utf-16-le",
+    "umlaut in utf-16-be",
+    "euro first in utf-16-le",
+    "euro first in utf-16-be",
+)
+"""The files that have no mark, and are not valid UTF-8."""
 Keys = dict[str, object]
 
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("passwords")
-    for name, data in {**FILES, LATIN_1: TEXTS["umlaut"].encode("latin-1")}.items():
+    for name, data in FILES.items():
         (directory / f"{name}.password").write_bytes(data)
     return directory
 
@@ -75,25 +88,33 @@ def today(files: Path) -> Keys:
     return keys(files, os.environ, "C.UTF-8", "UTF-8")
 
 
-@pytest.mark.parametrize(("locale", "encoding"), [("C.UTF-8", "UTF-8"), ("C", "ANSI_X3.4-1968")])
-def test_every_file_keeps_its_key(files: Path, release: Release, today: Keys, locale: str, encoding: str) -> None:
-    before = keys(files, release.environment, locale, encoding)
+@pytest.fixture(scope="module")
+def before(files: Path, release: Release) -> Keys:
+    return keys(files, release.environment, "C.UTF-8", "UTF-8")
 
-    assert before.keys() == FILES.keys()
-    assert before == {name: today[name] for name in FILES}
-    assert keys(files, os.environ, locale, encoding) == today
+
+@pytest.mark.parametrize("name", [name for name in FILES if name not in GUESSED])
+def test_valid_utf_8_and_a_file_with_a_mark_keep_their_keys(before: Keys, today: Keys, name: str) -> None:
+    assert isinstance(today[name], list), today[name]
+    assert today[name] == before[name]
+
+
+@pytest.mark.parametrize("name", GUESSED)
+def test_any_other_file_is_refused_with_advice_that_keeps_its_key(before: Keys, today: Keys, name: str) -> None:
+    text = name.partition(" in ")[0]
+
+    assert str(today[name]).endswith("it is not text in UTF-8: save it as UTF-8 without a byte order mark")
+    assert today[f"{text} in utf-8"] == before[name]
+    assert today[f"{text} in utf-8-sig"] != before[name]
+
+
+def test_the_locale_c_changes_no_key(files: Path, today: Keys) -> None:
+    assert keys(files, os.environ, "C", "ANSI_X3.4-1968") == today
 
 
 @pytest.mark.needs("localedef")
 @pytest.mark.skipif(not Path("/usr/share/i18n/locales").exists(), reason="needs the sources of locales")
-def test_under_latin_1_a_file_in_that_encoding_keeps_its_key_and_the_others_get_that_of_all_hosts(
-    files: Path, release: Release, today: Keys, tmp_path: Path
-) -> None:
+def test_a_locale_with_latin_1_changes_no_key_and_no_refusal(files: Path, today: Keys, tmp_path: Path) -> None:
     subprocess.run(["localedef", "-i", "en_US", "-f", "ISO-8859-1", str(tmp_path / "latin")], check=True)
-    locales = {"LOCPATH": str(tmp_path)}
 
-    before = keys(files, {**release.environment, **locales}, "latin", "ISO-8859-1")
-
-    for name in (LATIN_1, "ascii in utf-8", "ascii in utf-16-le", "ascii in utf-16-be"):
-        assert today[name] == before[name], name
-    assert keys(files, {**os.environ, **locales}, "latin", "ISO-8859-1") == today
+    assert keys(files, {**os.environ, "LOCPATH": str(tmp_path)}, "latin", "ISO-8859-1") == today
