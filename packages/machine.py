@@ -82,7 +82,7 @@ def next_release(package: Path, directory: Path) -> Path:
     tree = directory / "next"
     version = f"{VERSION}.1"
     run("dpkg-deb", "--raw-extract", package, tree)
-    for path in (tree / "DEBIAN/control", *tree.glob("usr/lib/ringipam/unpacked/ringipam-*.dist-info/METADATA")):
+    for path in (tree / "DEBIAN/control", *tree.glob("**/ringipam-*.dist-info/METADATA")):
         path.write_text(path.read_text().replace(f"\nVersion: {VERSION}\n", f"\nVersion: {version}\n"))
     run("dpkg-deb", "--build", "-Znone", tree, directory / "next.deb")
     shutil.rmtree(tree)

@@ -1,4 +1,4 @@
-"""Makes a minimal Debian root file system with Python, from the archives that this machine's apt uses."""
+"""Makes a minimal Debian root file system, from the archives that this machine's apt uses."""
 
 import os
 import re
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from packages.tools import BuildError, progress, require, run
 
-PACKAGES = ("python3", "passwd", "iptables", "nftables")
+PACKAGES = ("passwd", "iptables", "nftables")
 """The daemon needs the last two to exempt traffic between containers from masquerading."""
 OF_THIS_MACHINE = ("etc/apt/apt.conf.d/99mmdebstrap", "etc/apt/sources.list", "etc/resolv.conf", "etc/hostname")
 """The files with this machine's settings. They can contain the password of a proxy or mirror."""

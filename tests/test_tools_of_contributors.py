@@ -10,7 +10,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from packages.deb import PYTHONS
+from packages import python
 
 ROOT = Path(__file__).parents[1]
 CONSTRAINTS = ROOT / ".ci/constraints.txt"
@@ -25,8 +25,8 @@ def dependencies() -> list[Requirement]:
     return [requirement for requirement in map(Requirement, lines) if requirement.name != "ringipam"]
 
 
-def fixed_versions(python: str) -> dict[str, str]:
-    environment = {"python_version": python, "python_full_version": f"{python}.0"}
+def fixed_versions() -> dict[str, str]:
+    environment = {"python_version": python.VERSION, "python_full_version": f"{python.VERSION}.0"}
     versions = {}
     for constraint in map(Requirement, CONSTRAINTS.read_text().splitlines()):
         if constraint.marker is None or constraint.marker.evaluate(environment):
@@ -35,9 +35,8 @@ def fixed_versions(python: str) -> dict[str, str]:
     return versions
 
 
-@pytest.mark.parametrize("python", [f"3.{minor}" for minor in PYTHONS])
-def test_each_dependency_has_a_fixed_version_within_its_range(python: str) -> None:
-    versions = fixed_versions(python)
+def test_each_dependency_has_a_fixed_version_within_its_range() -> None:
+    versions = fixed_versions()
 
     for dependency in dependencies():
         version = versions.get(canonicalize_name(dependency.name))

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import fields
 from operator import methodcaller
 from pathlib import Path
+from typing import Any
 
 from ringipam import daemon
 from ringipam.errors import RequestError
@@ -161,14 +162,20 @@ def _other_options() -> Iterator[Argument]:
     yield flag("--insecure", "let anybody on the network be a peer")
 
 
-def _launch(options: Namespace) -> int:
-    progress.hide()
-    settings = vars(options)
+def given_settings(options: Namespace) -> tuple[Path | None, dict[str, Any]]:
+    """Return the configuration file, and the settings of the command line that take precedence."""
+    settings = dict(vars(options))
     del settings["run"], settings["wrong_usage"]
     path = settings.pop("config", None)
     file = None if path is None else Path(path)
     if not settings.get("peers"):
         settings.pop("peers", None)  # use those in the configuration file
+    return file, settings
+
+
+def _launch(options: Namespace) -> int:
+    progress.hide()
+    file, settings = given_settings(options)
 
     def load() -> Config:
         return load_config(file, settings)

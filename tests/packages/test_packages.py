@@ -1,6 +1,7 @@
 """The wheels, the Debian package and the image are built, and installed in a clean Debian that runs its own systemd.
 
-All tests are in one file, so that one worker builds everything once. They need apt's archives and Python's index.
+All tests are in one file, so that one worker builds everything once. They need apt's archives, Python's index and
+conda-forge.
 """
 
 import gzip
@@ -17,8 +18,8 @@ import pytest
 import yaml
 
 from benchmarks.upgrade import upgrade
-from packages import deb, image, system
-from packages.machine import Machine, add_packages, booted, next_release
+from packages import image, python, system
+from packages.machine import CLEAN, Machine, add_packages, booted, next_release
 from packages.tools import MACHINES, ROOT, VERSION, run, this_architecture
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "runtimes"))
@@ -38,6 +39,23 @@ pytestmark = [
 
 SETUP = "ringipam setup --yes --iprange 10.32.0.0/12"
 NETWORK = json.dumps({"cniVersion": "1.0.0", "name": "web", "type": "macvlan", "ipam": {"type": "ringipam"}})
+PIP = "/opt/ringipam/bin/pip install --no-compile"
+"""A daemon imports a small part of what pip would compile."""
+IMPORT_ALL = """
+import importlib, pathlib, pkgutil, sys
+for module in pkgutil.iter_modules([pathlib.Path(sys.prefix, "lib/python3.15/lib-dynload")]):
+    importlib.import_module(module.name)
+import openpyxl, pyroute2, ringipam.daemon, ringipam_sim, tqdm, xlrd
+print("imported")
+"""
+"""Loads all compiled modules of Python, each with its libraries, and what ringipam depends on."""
+CERTIFY = """
+request="openssl req -x509 -newkey ed25519 -noenc"
+$request -subj /CN=authority -addext keyUsage=keyCertSign -keyout /root/ca.key -out /root/ca.crt
+$request -subj /CN=daemon -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE \\
+    -CA /root/ca.crt -CAkey /root/ca.key -keyout /etc/ringipam/api.key -out /etc/ringipam/api.crt
+chown ringipam /etc/ringipam/api.*
+"""
 RELATIVE_LINK = re.compile(r"""(?:\]\(|src="|srcset=")([\w./-]+)[)#"]""")
 
 
@@ -69,22 +87,37 @@ def package(archive: Path) -> Path:
 
 
 @pytest.fixture(scope="module")
+def content(package: Path, directory: Path) -> Path:
+    run("dpkg-deb", "--extract", package, directory / "content")
+    return directory / "content"
+
+
+@pytest.fixture(scope="module")
 def debian(directory: Path) -> Path:
-    """A host with the oldest Debian that the package supports. It has no compiler."""
+    """A host with the oldest Debian that the package supports. It has no compiler, and no Python of Debian."""
     system.bootstrap(directory / "base", "bookworm")
-    add_packages(directory / "base", "systemd", "python3-venv", "git", "nftables", "iproute2", "iputils-ping")
+    add_packages(directory / "base", "systemd", "git", "iproute2", "iputils-ping", "ca-certificates")
     return directory / "base"
 
 
 @pytest.fixture(scope="module")
 def index(debian: Path, wheels: dict[str, Path]) -> str:
     """Options for a pip without a network. It finds the dependencies, but not ringipam."""
-    version = run("chroot", debian, "/usr/bin/python3", "--version").split()[1]
-    pip = (sys.executable, "-m", "pip", "download", "--only-binary=:all:", f"--python-version={version}")
     wheel = wheels[this_architecture()]
+    pip = (sys.executable, "-m", "pip", "download", "--only-binary=:all:")
     run(*pip, "--dest", debian / "srv/index", wheel, "hatchling")
     (debian / "srv/index" / wheel.name).unlink()
     return "--no-index --find-links /srv/index"
+
+
+@pytest.fixture(scope="module")
+def debian_with_pip(debian: Path) -> Path:
+    """It has the empty virtual environment of docs/install.md, from a Python in /opt."""
+    python.unpack(this_architecture(), debian / "opt/python", "/opt/python")
+    # Without /proc, the interpreter does not find the libraries beside it.
+    in_root = ("unshare", f"--root={debian}", "--mount-proc", *CLEAN)
+    run(*in_root, "/opt/python/bin/python3.15", "-m", "venv", "/opt/ringipam")
+    return debian
 
 
 @pytest.fixture
@@ -94,9 +127,9 @@ def host(debian: Path, tmp_path: Path) -> Iterator[Machine]:
 
 
 @pytest.fixture
-def host_with_pip(index: str, debian: Path, tmp_path: Path) -> Iterator[Machine]:
-    with booted(debian, tmp_path) as machine:
-        machine.run("python3 -m venv /opt/ringipam; ln -s /opt/ringipam/bin/ringipam /usr/local/bin/")
+def host_with_pip(index: str, debian_with_pip: Path, tmp_path: Path) -> Iterator[Machine]:
+    with booted(debian_with_pip, tmp_path) as machine:
+        machine.run("ln -s /opt/ringipam/bin/ringipam /usr/local/bin/")
         yield machine
 
 
@@ -132,17 +165,23 @@ def test_a_wheel_has_a_program_for_the_machines_that_it_names(
     assert "1.1.0" in json.loads(done.stdout)["supportedVersions"]
 
 
-def test_the_package_has_each_compiled_module_for_every_python(package: Path) -> None:
-    names = [line.split()[-1] for line in run("dpkg-deb", "--contents", package).splitlines()]
-    modules = [{name.split(".cpython-")[0] for name in names if f".cpython-3{minor}-" in name} for minor in deb.PYTHONS]
+def test_no_file_of_the_package_names_the_directory_that_conda_has_built_it_for(content: Path) -> None:
+    files = [path for path in content.rglob("*") if path.is_file(follow_symlinks=False)]
 
-    assert any("msgspec" in name for name in modules[0])
-    assert all(one == modules[0] for one in modules)
+    assert any(path.name == "libcrypto.so.3" for path in files)
+    assert [path for path in files if b"_placehold_" in path.read_bytes()] == []
 
 
-def test_the_package_has_the_manual_with_all_that_its_pages_link_to(package: Path, tmp_path: Path) -> None:
-    run("dpkg-deb", "--extract", package, tmp_path)
-    documents = tmp_path / "usr/share/doc/ringipam"
+def test_the_package_has_the_licences_of_python_and_its_libraries(content: Path) -> None:
+    licences = content / "usr/lib/ringipam/unpacked/licenses"
+    licensed = {path.parent.name.partition("-")[0] for path in licences.glob("*/*")}
+
+    assert licensed == {"python", "openssl", "libexpat", "libzlib", "libffi", "libmpdec"}
+    assert "/usr/lib/ringipam/unpacked/licenses" in (content / "usr/share/doc/ringipam/copyright").read_text()
+
+
+def test_the_package_has_the_manual_with_all_that_its_pages_link_to(content: Path) -> None:
+    documents = content / "usr/share/doc/ringipam"
     pages = list(documents.rglob("*.md"))
     targets = {page.parent / link for page in pages for link in RELATIVE_LINK.findall(page.read_text())}
 
@@ -154,9 +193,8 @@ def test_the_package_has_the_manual_with_all_that_its_pages_link_to(package: Pat
     assert "### `POST /v1/leases`" in (documents / "docs/http-reference.md").read_text()
     assert "### `Client.allocate`" in (documents / "docs/python.md").read_text()
     assert "### `allocate`" in (documents / "docs/cli.md").read_text()
-    man_page = gzip.decompress((tmp_path / "usr/share/man/man1/ringipam.1.gz").read_bytes())
+    man_page = gzip.decompress((content / "usr/share/man/man1/ringipam.1.gz").read_bytes())
     assert b"/usr/share/doc/ringipam/docs/index.md" in man_page
-    shutil.rmtree(tmp_path / "usr")
 
 
 @pytest.mark.feature("setup")
@@ -172,6 +210,9 @@ def test_the_package_from_its_installation_to_its_purge(host: Machine, package: 
     complete = "set +e; . /usr/share/bash-completion/completions/ringipam; COMP_WORDS=(ringipam launch --data)"
     assert host.run(f"{complete}; COMP_CWORD=2; _shtab_ringipam; echo $COMPREPLY") == "--data-dir"
 
+    assert not host.path("/usr/bin/python3").exists()
+    assert host.run(f"/usr/lib/ringipam/bin/python -I -c '{IMPORT_ALL}'") == "imported"
+
     host.run(SETUP)
     assert service(host, "ActiveState", "UnitFileState", "User") == ["active", "enabled", "ringipam"]
     assert not host.path("/etc/systemd/system/ringipam.service").exists(), "it would hide the units of later packages"
@@ -185,20 +226,36 @@ def test_the_package_from_its_installation_to_its_purge(host: Machine, package: 
     host.run(f"dpkg --unpack {newer}")
     assert service(host, "MainPID") == [daemon]
     assert host.run("ringipam --version") == f"ringipam {VERSION}"
-    assert "(deleted)" not in host.run(f"grep /usr/lib/ringipam /proc/{daemon}/maps | grep -F .so")
+    copy = host.run("cat /usr/lib/ringipam/current.pth")
+    mapped = host.run(f"grep /usr/lib/ringipam /proc/{daemon}/maps")
+    assert f"{copy}/bin/python3.15" in mapped
+    assert f"{copy}/lib/libssl.so.3" in mapped
+    assert "(deleted)" not in mapped
+    for place in host.run("/usr/lib/ringipam/bin/python -I -c 'import sys; print(*sys.path)'").split():
+        assert place.startswith(f"{copy}/")
 
     upgrade(host, newer)
     assert service(host, "MainPID") != [daemon]
     assert host.run("ringipam --version") == f"ringipam {VERSION}.1"
     assert host.run("ringipam list") == leases
-    assert host.run('ls "$(cat /usr/lib/ringipam/current.pth)"/ringipam/__pycache__/daemon.*.pyc')
+    imports = host.run("/usr/lib/ringipam/bin/python -I -B -v -c 'import ringipam.daemon' 2>&1")
+    loaded = re.findall(r"(?m)^# code object from (.*)", imports)
+    assert {Path(path.strip("'")).suffix for path in loaded} == {".pyc"}
+
+    # A daemon runs on if the new version would refuse its password file.
+    [daemon] = service(host, "MainPID")
+    host.run("cp /etc/ringipam/password /root")
+    host.path("/etc/ringipam/password").write_text("Büro im Süden\n", "latin-1")
+    assert "save it as UTF-8 without a byte order mark" in host.run("dpkg-reconfigure ringipam 2>&1")
+    assert service(host, "MainPID") == [daemon]
+    host.run("cp /root/password /etc/ringipam; systemctl restart ringipam")
 
     # Where the administrator forbids restarts, the package says that one is due, and keeps the daemon's files.
     [daemon] = service(host, "MainPID")
     host.run(r"printf '#!/bin/sh\nexit 101\n' | install /dev/stdin /usr/sbin/policy-rc.d")
     assert "still runs an earlier version" in host.run(f"dpkg --install {newer} 2>&1; rm /usr/sbin/policy-rc.d")
     assert service(host, "MainPID") == [daemon]
-    assert host.run("ls /usr/lib/ringipam/copies | wc -l") == "2", "the oldest is deleted"
+    assert host.run("ls -d /usr/lib/ringipam/copies/*/ | wc -l") == "2", "the others are deleted"
 
     host.run("apt-get remove -y ringipam")
     assert service(host, "ActiveState") == ["inactive"]
@@ -209,6 +266,21 @@ def test_the_package_from_its_installation_to_its_purge(host: Machine, package: 
     host.run("apt-get purge -y ringipam")
     assert service(host, "ActiveState") == ["inactive"]
     assert host.run("find /etc /usr /var/lib -name '*ringipam*' ! -path '/etc/cni/*'") == ""
+
+
+@pytest.mark.feature("setup")
+def test_a_client_trusts_an_authority_once_the_system_does(host: Machine, package: Path) -> None:
+    host.run(f"apt-get install -y {host.receive(package)}; {SETUP}; {CERTIFY}")
+    with host.path("/etc/ringipam/ringipam.toml").open("a") as config:
+        config.write('http = "127.0.0.1:6784"\n')
+        config.write('http_cert = "/etc/ringipam/api.crt"\nhttp_key = "/etc/ringipam/api.key"\n')
+    host.run("systemctl restart ringipam")
+    allocate = "ringipam allocate c1 --socket https://127.0.0.1:6784"
+    assert "certificate" in host.run(f"! {allocate} 2>&1")
+
+    host.run("cp /root/ca.crt /usr/local/share/ca-certificates; update-ca-certificates")
+
+    assert is_in_range(host.run(allocate))
 
 
 @pytest.mark.feature("setup")
@@ -237,19 +309,15 @@ def test_a_check_that_looks_for_a_process_passes_with_the_drop_in_that_groups_na
 def test_the_wheel_leads_to_an_address(host_with_pip: Machine, index: str, wheels: dict[str, Path]) -> None:
     host = host_with_pip
 
-    host.run(f"/opt/ringipam/bin/pip install {index} {host.receive(wheels[this_architecture()])}; {SETUP}")
+    host.run(f"{PIP} {index} {host.receive(wheels[this_architecture()])}; {SETUP}")
 
     assert service(host, "ActiveState", "UnitFileState", "User") == ["active", "enabled", "ringipam"]
     assert is_in_range(address_by_cni(host, "c1"))
 
 
 @pytest.mark.feature("setup", "guests")
-def test_a_root_client_connects_a_guest_of_both_families_through_the_service(
-    host_with_pip: Machine, index: str, wheels: dict[str, Path], package: Path
-) -> None:
-    host = host_with_pip
-    host.run(f"/opt/ringipam/bin/pip install {index} {host.receive(wheels[this_architecture()])}")
-    host.run(f"rm /usr/local/bin/ringipam; apt-get install -y {host.receive(package)}; {SETUP} --iprange fd00:32::/64")
+def test_a_root_client_connects_a_guest_of_both_families_through_the_service(host: Machine, package: Path) -> None:
+    host.run(f"apt-get install -y {host.receive(package)}; {SETUP} --iprange fd00:32::/64")
     connect = """
 import ringipam
 with ringipam.Client() as client:
@@ -258,7 +326,7 @@ with ringipam.Client() as client:
     print(*(lease.address for lease in leases))
 """
 
-    addresses = host.run(f"ip netns add web; /opt/ringipam/bin/python -c '{connect}'").split()
+    addresses = host.run(f"ip netns add web; /usr/lib/ringipam/bin/python -c '{connect}'").split()
 
     assert service(host, "ActiveState", "User") == ["active", "ringipam"]
     assert len(addresses) == 2
@@ -278,7 +346,7 @@ def test_a_git_url_leads_to_an_address_without_a_compiler(host_with_pip: Machine
         shutil.copy(ROOT / name, source)
     host.run("cd /srv/source; git init; git add .; git -c user.name=test -c user.email=test@localhost commit -m all")
 
-    host.run(f"/opt/ringipam/bin/pip install {index} git+file:///srv/source; rm -r /srv/source; {SETUP}")
+    host.run(f"{PIP} {index} git+file:///srv/source; rm -r /srv/source; {SETUP}")
 
     assert is_in_range(host.run("ringipam allocate c1"))
 

@@ -80,7 +80,7 @@ def preparations(record: Record) -> Iterator[Step]:
         yield record.making("user", f"add the user {USER}", lambda: run(*add, "--shell", "/usr/sbin/nologin", USER))
     if not any(map(os.path.lexists, (UNIT, *PACKAGED))):
         if problem := unit_problem():
-            raise RequestError(f"{problem}, with the system's Python (`python3 -m venv /opt/ringipam`)")
+            raise RequestError(f"{problem}, with a Python that is there too (docs/install.md#the-wheel)")
         yield record.making("unit", f"write {UNIT}", lambda: replace_file(UNIT, unit_text().encode(), 0o644))
 
 
