@@ -38,13 +38,13 @@ def test_the_commands_show_both_ranges(release: Release, host: Host) -> None:
 
     addresses = command("allocate", "web", "--subnet", IPV4, "--subnet", IPV6).split()
     status = command("status")
-    ring = command("ring", "--ipv6")
+    ring = command("ring")
 
     assert len(addresses) == 2
     assert IPV4 in status
     assert IPV6 in status
-    assert [line.split()[0] for line in ring.splitlines()[1:]] == ["FIRST", "fd00:47:229::"]
-    assert command("peers", "--ipv6") == "no other peers\n"
+    assert {"10.47.229.0", "fd00:47:229::"} <= set(ring.split())
+    assert command("peers") == "no other peers\n"
     assert command("conflicts") == "no conflicts\n"
     command("release", "web")
     assert ask(host.socket, "/v1/leases?id=web")["leases"] == []

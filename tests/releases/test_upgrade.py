@@ -19,7 +19,7 @@ from clients import Clients
 from daemons import until
 from lab import RINGIPAM, Host, Lab, leases_of, run
 
-from ringipam.core.wire.limits import PROTOCOL_MAX
+from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.node.store.schema import AFTER_PROMISE
 
 pytestmark = [pytest.mark.long, pytest.mark.root]
@@ -126,6 +126,10 @@ def holder_of_group(host: Host) -> str:
     return str(group["host"])
 
 
+def protocols(host: Host) -> set[int]:
+    return {peer["protocol"] for peer in host.view("peers")["peers"]}
+
+
 def interface(lease: dict[str, object]) -> str:
     return f"{lease['address']}/{lease['prefix_len']}"
 
@@ -182,11 +186,12 @@ def test_hosts_are_upgraded_and_put_back_under_load(lab: Lab, tmp_path: Path, ha
             assert {lease["id"]: interface(lease) for lease in found}.items() >= lasting.items(), stage
 
         serves("before")
+        assert protocols(first) == {PROTOCOL_MIN}
         before = schema(first.data)
         assert (before == AFTER_PROMISE) is has_promised
         for host in hosts:
             step(host, RINGIPAM, f"{host.name}-upgraded")
-        assert {peer["protocol"] for peer in first.view("peers")["peers"]} == {PROTOCOL_MAX}
+        assert protocols(first) == {PROTOCOL_MAX}
         if schema(first.data) == before:
             for host in hosts:
                 step(host, old, f"{host.name}-back")

@@ -258,7 +258,7 @@ def test_guests_are_closed_if_the_daemon_or_the_client_is_of_the_release_before(
     host = between[0]
     release = Release(LATEST, tmp_path)
     with monkeypatch.context() as patch:
-        patch.chdir(release.source)
+        patch.setattr("lab.RINGIPAM", release.program)
         host.launch()
     _, of_old_daemon = start(host, "old-daemon")
     host.stop()
