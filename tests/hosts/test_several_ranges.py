@@ -109,21 +109,6 @@ def make_trouble(lab: Lab) -> None:
         time.sleep(rng.uniform(0.1, 1))
 
 
-def test_if_one_family_is_full_everywhere_nothing_of_the_other_is_leased(make_lab: Callable[..., Lab]) -> None:
-    small = "fd00:10::/125"  # it has seven usable addresses
-    lab = make_lab(3, V4, small)
-    lab.launch_all("--init", "consensus=3")
-
-    got = [
-        lab.hosts[number % 3].fails("allocate", f"c{number}", "--subnet", V4, "--subnet", small) for number in range(9)
-    ]
-
-    assert sorted(status for status, _ in got) == [0] * 7 + [1] * 2
-    assert all(f"no free address in {small}" in why for status, why in got if status)
-    assert sorted(families_of(lab.hosts).values()) == [[4, 6]] * 7
-    assert_no_address_twice(lab.hosts)
-
-
 def test_a_host_without_a_range_joins_and_learns_them_all(make_lab: Callable[..., Lab]) -> None:
     lab = make_lab(3, V4, V6)
     first, second, late = lab.hosts
@@ -141,29 +126,3 @@ def test_a_host_without_a_range_joins_and_learns_them_all(make_lab: Callable[...
     late.launch(second.endpoint)
     assert len(allocate_both(late, "late-again", 30)) == 2
     assert assert_no_address_twice(lab.hosts) == 6
-
-
-def test_a_host_without_a_range_and_without_a_ring_waits(make_lab: Callable[..., Lab]) -> None:
-    lab = make_lab(2, V4)
-    first, second = lab.hosts
-    lab.ranges = ()
-    second.launch(first.endpoint)
-
-    status, _ = second.fails("allocate", "early", "--timeout", "2")
-    assert status == 1
-    lab.ranges = (V4,)
-    first.launch()
-
-    assert second.allocate("later")
-    assert first.view("status")["cluster"] == second.view("status")["cluster"]
-
-
-def test_a_subnet_named_twice_gives_two_addresses_and_the_same_two_again(make_lab: Callable[..., Lab]) -> None:
-    host = make_lab(1, V4).hosts[0]
-    host.launch()
-    body = json.dumps({"id": "c1", "subnets": [V4, V4]})
-
-    first, again = (json.loads(host.http("POST", "/v1/leases/all", body)[1])["leases"] for _ in range(2))
-
-    assert len({lease["address"] for lease in first}) == 2
-    assert first == again

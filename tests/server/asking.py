@@ -30,6 +30,7 @@ from ringipam.errors import InUseError, NotFoundError, RequestError, RingIpamErr
 from ringipam.model.address import Cidr, address_text, enclosing, parse_subnet, to_address
 from ringipam.model.lease import Lease, network
 from ringipam.model.public import NO_LABELS
+from ringipam.server.routes import Asker
 from ringipam.server.surface import serve_api
 
 SINCE = datetime(2026, 11, 21, 9, tzinfo=UTC)
@@ -281,7 +282,7 @@ VIEWS: dict[type, dict[str, object]] = {
 
 
 @contextmanager
-def daemon_at(path: Path, book: FakeNode | None = None) -> Iterator[FakeNode]:
+def daemon_at[T: Asker](path: Path, book: T | None = None) -> Iterator[T | FakeNode]:
     """Serve the API of `book` in a thread of its own, for clients and commands that block."""
     served = FakeNode() if book is None else book
     ready, ends = threading.Event(), trio.Event()
