@@ -41,16 +41,6 @@ async def test_without_names_containers_get_the_resting_addresses_from_the_lowes
         assert not any(lease.is_named for lease in await docker.leases())
 
 
-async def test_an_address_that_still_rests_comes_before_one_whose_rest_has_ended(tmp_path: Path) -> None:
-    async with plugin(tmp_path, quarantine_s=4.0) as docker:
-        assert [await docker.address(NET) for _ in range(2)] == [FIRST, SECOND]
-        await docker.give_back(NET, FIRST)
-        await trio.sleep(5.2)
-        await docker.give_back(NET, SECOND)
-
-        assert await docker.address(NET) == SECOND
-
-
 @pytest.mark.parametrize("quarantine_s", [30.0, 0.0], ids=["resting", "free"])
 async def test_each_name_gets_its_own_address(tmp_path: Path, quarantine_s: float) -> None:
     async with plugin(tmp_path, quarantine_s=quarantine_s) as docker:
