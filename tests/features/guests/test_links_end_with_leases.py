@@ -4,7 +4,7 @@ import asyncio
 import subprocess
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager
 
 import pytest
@@ -13,6 +13,7 @@ from guest_hosts import RANGES, GuestHost, reaches
 from lab import Lab
 
 from ringipam import AsyncClient, Guest, InUseError, NotFoundError
+from ringipam.features.guests.wirings import WAIT_S
 from ringipam.kernel import guests
 from ringipam.kernel.namespaces import inside
 from ringipam.model.guests import name_for
@@ -64,10 +65,12 @@ def admitted_caller(host):
 def test_a_release_waits_for_the_link_of_a_caller_that_is_then_killed(host):
     lease = host.client.allocate("vm")
 
-    with ThreadPoolExecutor(1) as pool, admitted_caller(host):
+    with ThreadPoolExecutor(1) as pool, ExitStack() as stack, admitted_caller(host):
+        asked_s = time.monotonic()
         releasing = pool.submit(host.client.release, lease)
-        time.sleep(0.3)
-        assert not releasing.done()
+        is_done = wait([releasing], timeout=0.3).done
+        assert not is_done or time.monotonic() - asked_s >= WAIT_S
+        stack.enter_context(stopped(host.daemon))  # or its wait can end before the caller has finished the link
 
     assert releasing.result() == [lease]
     until("the link is gone", lambda: not host.links())
@@ -79,7 +82,6 @@ def test_a_link_that_a_stopped_caller_makes_after_the_release_is_removed(host):
     with ExitStack() as stack:
         with admitted_caller(host):
             assert host.client.release(leases[1]) == leases[1:]
-            time.sleep(0.3)  # the first looks find no link
             stack.enter_context(stopped(host.daemon))  # or it can remove the link before the caller has finished it
         assert host.links()
 
@@ -185,7 +187,8 @@ def test_a_restarted_host_removes_links_that_are_unmarked_or_down(host):
 
 def test_a_release_lists_no_links(tmp_path):
     source = """
-        from ringipam.kernel import guests
+        from ringipam.features.guests.wirings import WAIT_S
+from ringipam.kernel import guests
         from ringipam.model.guests import name_for
         with open_host(replace(config, init="alone")) as host:
             first, second, third, unlinked, disconnected = (host.allocate(name) for name in "abcde")
