@@ -9,6 +9,7 @@ import pytest
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "daemon"))
 sys.path.insert(0, str(Path(__file__).parents[2] / "cli"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "server"))
 
 from process import Daemon
 from running import Done, Run

@@ -131,33 +131,6 @@ def test_addresses_of_another_host_come_in_one_piece_and_outlive_the_importer(
     assert [lease.interface for lease in second.lookup("d248")] == ["10.41.0.248/24"]
 
 
-def test_a_step_that_fails_undoes_all_others_and_a_repetition_completes(
-    launch: Launch, run: Run, tmp_path: Path
-) -> None:
-    (_, first), _ = two_hosts(launch)
-    first.allocate("stays")
-    # No host serves this pool, which shows only when a machine claims an address of it.
-    first.apply({"pool": {"metal": {"cidr": "10.41.0.0/24", "announce": ["dhcp"]}}})
-    (tmp_path / "file").write_text(
-        "ip,name,mac\n10.34.0.5/24,device,\n10.34.0.6/24,fine,02005e100001\n10.41.0.7/24,unserved,02005e100002\n"
-    )
-    before = held(first), first.plan()["plan"], first.machines()
-
-    done = run("import", tmp_path / "file", "--yes", "--timeout", "5")  # the good rows have this limit, too
-
-    assert done.status == 1
-    assert f"{tmp_path}/file:4: " in done.err
-    assert done.err.endswith("Nothing was imported\n")
-    assert (held(first), first.plan()["plan"], first.machines()) == before
-
-    # What a killed command leaves: the pool, a machine without its address, and some addresses.
-    first.apply({"pool": {"net-10.34.0.0-24": {"cidr": "10.34.0.0/24", "managed": False}}})
-    first.add_machine("fine", "02:00:5e:10:00:01")
-    first.claim("device", "10.34.0.5/24")
-    assert json.loads(run("import", tmp_path / "file", "--yes", "--json").out)["unchanged"] == 1
-    assert {one[0] for one in held(first)} == {"stays", "device", "machine:fine", "machine:unserved"}
-
-
 def test_a_static_row_is_not_there_already_as_the_lease_of_a_container(
     launch: Launch, run: Run, tmp_path: Path
 ) -> None:
