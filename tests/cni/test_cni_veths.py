@@ -127,7 +127,10 @@ async def test_a_late_del_does_not_end_the_lease_of_a_later_add_with_its_veth(cn
     assert await cni.reaper().check() == []
 
 
-async def test_an_add_waits_for_the_former_veth_and_takes_the_del_back(cni: Host, behind: set[int]) -> None:
+async def test_an_add_waits_for_the_former_veth_and_takes_the_del_back(
+    cni: Host, behind: set[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(plugin, "QUEUED_S", 600.0)  # however late the veth ends
     await add(cni, behind)
     await cni("DEL", NETWORK, netns="")
 

@@ -5,9 +5,10 @@ import shutil
 import socket
 import subprocess
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from typing import NoReturn
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -16,7 +17,9 @@ from trio.testing import MockClock
 from ringipam.host.upkeep import running
 from ringipam.kernel.inotify import Inotify
 from ringipam.node.clock import SLOW_S, next_round_s
+from ringipam.node.disk import Disk
 from ringipam.node.file_changes import POLL_S, FileChanges
+from ringipam.node.store.store import Store
 from ringipam.node.watches import Watch
 
 SOON_S = 1.0
@@ -69,6 +72,32 @@ async def test_a_change_of_an_open_file_is_noticed_at_once(
             assert not await is_noticed(watch)
             CHANGES[change](secret.parent)
             assert await is_noticed(watch)
+
+
+DATA_LOSSES: dict[str, Callable[[Path], object]] = {
+    "deleted": shutil.rmtree,
+    "moved": lambda data: data.rename(data.with_name("moved")),
+    "the database deleted": lambda data: (data / "ringipam.db").unlink(),
+    "the log deleted": lambda data: (data / "ringipam.db-wal").unlink(),
+}
+
+
+@pytest.mark.parametrize("loss", DATA_LOSSES)
+async def test_lost_data_is_noticed_within_a_second(tmp_path: Path, loss: str, autojump_clock: MockClock) -> None:
+    files, errors = FileChanges(), []
+
+    async def watch() -> None:
+        errors.append(await Disk(store, Mock()).displaced(files))
+
+    with closing(Store.open(tmp_path / "data")) as store:
+        async with running(files.run, watch):
+            await trio.sleep_until(next_round_s(SLOW_S) + SOON_S)
+            assert errors == []
+            DATA_LOSSES[loss](tmp_path / "data")
+            await trio.sleep(SOON_S)
+
+    [error] = errors
+    assert "was deleted, moved or replaced while in use" in error.message
 
 
 async def test_a_write_counts_only_for_those_who_ask_for_the_content(secret: Path, autojump_clock: MockClock) -> None:
