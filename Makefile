@@ -10,10 +10,12 @@ FUZZ_PYTHON := python3.14
 ARCH :=
 CONSTRAINTS := .ci/constraints.txt
 UPGRADE :=
+# Without bytecode, each process of the tests takes several times as long to start.
+unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help install env launch check test test-long lint types docs coverage bench campaign mutants explore fuzz soak report clean
-.PHONY: wheels deb image ansible release constraints
+.PHONY: collect wheels deb image ansible release constraints
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort
@@ -31,10 +33,11 @@ $(VENV)/.installed: $(INSTALLED_FROM) | $(VENV)/bin/pip
 	@$(PIP) --editable .
 	@touch $@
 
-# Tools have fixed versions, so that a new release of a linter breaks nothing.
+# Tools have fixed versions, so that a new release of a linter breaks nothing. uv installs them in a tenth of pip's time.
 $(VENV)/.installed-dev: $(INSTALLED_FROM) $(CONSTRAINTS) | $(VENV)/bin/pip
-	@echo "installing what the tests and checks need (once, a few minutes)"
-	@$(PIP) -c $(CONSTRAINTS) --editable '.[dev]'
+	@echo "installing what the tests and checks need (once, less than a minute)"
+	@$(PIP) -c $(CONSTRAINTS) uv
+	@$(PY) -m uv pip install --quiet -c $(CONSTRAINTS) --editable '.[dev]'
 	@touch $@ $(VENV)/.installed $(VENV)/.installed-packages
 
 $(VENV)/.installed-packages: $(INSTALLED_FROM) $(CONSTRAINTS) | $(VENV)/bin/pip
@@ -73,11 +76,17 @@ constraints: | $(VENV)/bin/pip       ## write .ci/constraints.txt from pyproject
 		$(if $(UPGRADE),--upgrade) --output-file $(CONSTRAINTS) pyproject.toml
 
 # Three workers a core, as many tests mostly wait.
-PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --durations=20
+PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --costs=build/costs.json
 SELECT := not long or sample
 
-test: lint       ## run the checks and the tests, apart from those that are marked `long`
+test: env        ## run the checks and the tests, apart from those that are marked `long`
+	@$(MAKE) --no-print-directory --jobs 2 --output-sync lint collect
 	$(PYTEST) -m '$(SELECT)'
+
+# Compiles the tests once, beside the checks. Otherwise each worker would.
+collect: env
+	@mkdir -p build
+	@$(PY) -m pytest --collect-only -qq -m '$(SELECT)' >build/collected.log || { tail -n 40 build/collected.log; exit 1; }
 
 test-long: env   ## run the long tests, and with all seeds and kills those that `make test` shortens
 	RINGIPAM_LONG=1 $(PYTEST) -m 'long or effort'
