@@ -3,11 +3,10 @@
 import argparse
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict, dataclass, replace
 from itertools import repeat
-from multiprocessing import get_context
 from pathlib import Path
 from typing import override
 
@@ -19,10 +18,11 @@ from sim.explore.worlds import BY_NAME
 from sim.features import explorations
 from sim.mutants import MUTANTS, TESTED, Mutant, applied, known
 from sim.mutants.caught import Catcher, catchers
+from sim.mutants.forks import in_forks
 from sim.plan import seeds
 from sim.runs.run import Plan, Run
 from sim.world.host import Host
-lazy from sim.mutants.tested import fails, tested  # needs pytest, which no other part of the simulator does
+lazy from sim.mutants.tested import failing, tested  # needs pytest, which no other part of the simulator does
 
 EVENTS_MAX = 60_000
 """The limit of events for each host, as a mutant can keep a run from ending. A sound run takes about 5,000, or 20,000
@@ -110,8 +110,8 @@ def explored(mutant: Mutant, turns: str = "") -> Result:
         return explore(world, states_max=STATES_MAX, turns=turns)
 
 
-def searched(mutant: Mutant) -> Found:
-    result = explored(mutant)
+def searched(mutant: Mutant, turns: str = "") -> Found:
+    result = explored(mutant, turns)
     assert mutant.explored is not None
     caught_by = "explore" if mutant.explored.found in (result.violation or "") else ""
     return Found(mutant.name, mutant.rule, mutant.does, mutant.caught_by, caught_by, None, 0, result.states)
@@ -130,7 +130,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("--seeds", type=seeds, default=SEEDS, metavar="A..B", help="both included; 0..399 without")
     which.add_argument("--quick", action="store_true", help="only the seed that is known to catch each")
     which.add_argument("--check", action="store_true", help="the tests of `make check` instead of seeds")
-    which.add_argument("--table", action="store_true", help="print what catches each mutant of a rule of tier A")
+    which.add_argument("--table", action="store_true", help="print what catches each mutant of a numbered rule")
     which.add_argument("--named", action="store_true", help="only the seed, exploration or test that --table names")
     shown = parser.add_mutually_exclusive_group()
     shown.add_argument("--json", action="store_true", help="print one JSON object for each mutant, a line each")
@@ -141,7 +141,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def main(options: argparse.Namespace) -> int:
     """Exit status: 0 if every mutant was caught, else 1. Raises RequestError on an unknown name."""
     if options.table or options.named:
-        return _of_tier_a(options)
+        return _of_numbered_rules(options)
     names = options.names
     if not names:
         names = [*MUTANTS, *TESTED] if options.check else list(MUTANTS)
@@ -162,34 +162,39 @@ def main(options: argparse.Namespace) -> int:
     return 0 if all(hunt.caught_by for hunt in found) else 1
 
 
-def _of_tier_a(options: argparse.Namespace) -> int:
+def _of_numbered_rules(options: argparse.Namespace) -> int:
     table = catchers()
     for name in options.names:
         if known(name).name not in table:
-            raise RequestError(f"{name} is not in the table of tier A (sim/mutants/caught.toml)")
+            raise RequestError(f"{name} is not in sim/mutants/caught.toml")
     names = options.names or list(table)
     if options.table:
         print("| rule | mutant | caught by |\n|---|---|---|")
         print("\n".join(f"| {known(name).rule} | `{name}` | {table[name]} |" for name in names))
         return 0
     caught = 0
-    # Each process runs one mutant only, as tests may leave caches behind.
-    with get_context("fork").Pool(max(1, options.jobs), maxtasksperchild=1) as pool:
-        for name, is_caught in zip(names, pool.imap(_is_caught, [(name, table[name]) for name in names]), strict=True):
-            caught += is_caught
-            print(f"{name} ({known(name).rule}): {'' if is_caught else 'NOT CAUGHT by '}{table[name]}", flush=True)
+    for name, is_caught in _catch({name: table[name] for name in names}, options.jobs):
+        caught += is_caught
+        print(f"{name} ({known(name).rule}): {'' if is_caught else 'NOT CAUGHT by '}{table[name]}", flush=True)
     print(f"{caught} of {len(names)} mutants caught")
     return 0 if caught == len(names) else 1
 
 
-def _is_caught(row: tuple[str, Catcher]) -> bool:
-    name, catcher = row
-    mutant = known(name)
-    if catcher.test:
-        return fails(name, catcher.test)
+def _catch(table: Mapping[str, Catcher], jobs: int) -> Iterator[tuple[str, bool]]:
+    """Each mutant, and whether its catcher catches it. Those with tests come last."""
+    simulated = [name for name, catcher in table.items() if not catcher.test]
+    yield from in_forks(lambda name: _is_caught(known(name), table[name]), simulated, jobs)
+    yield from failing({name: catcher.test for name, catcher in table.items() if catcher.test}, jobs).items()
+
+
+def _is_caught(mutant: Mutant, catcher: Catcher) -> bool:
+    if catcher.run is not None:
+        return hunt(mutant, [shown(mutant)]).caught_by in mutant.caught_by
     if catcher.seed is not None:
-        return bool(hunt(mutant, [Plan(catcher.seed, copies=2, features=True, mutant=name, strict=True)]).caught_by)
-    return bool(searched(mutant).caught_by)
+        strict = Plan(catcher.seed, copies=2, features=True, mutant=mutant.name, strict=True)
+        return bool(hunt(mutant, [strict]).caught_by)
+    assert mutant.explored is not None
+    return bool(searched(mutant, mutant.explored.turns).caught_by)
 
 
 def _check(names: list[str], jobs: int) -> int:

@@ -1,14 +1,14 @@
-"""The table of what catches each mutant of a numbered rule of tier A: a strict seed, an exploration or a test."""
+"""The table of what catches each mutant of a numbered rule: a run, an exploration or a test."""
 
 import re
 import tomllib
 from pathlib import Path
 from typing import NamedTuple, override
 
-from sim.mutants import MUTANTS, TESTED, Mutant
+from sim.mutants import MUTANTS, TESTED, Mutant, Shown
 
-ONLY_FOR_TIER_B = ("S13", "S34", "S35", "S36")
-"""The rules about clones, conflicts and two rings."""
+SHOWN = "shown"
+"""The entry of a mutant that is caught by the run which it names itself (`Mutant.shown`)."""
 
 
 class Catcher(NamedTuple):
@@ -17,6 +17,7 @@ class Catcher(NamedTuple):
     seed: int | None = None
     exploration: str = ""
     test: str = ""
+    run: Shown | None = None
 
     @override
     def __str__(self) -> str:
@@ -24,27 +25,34 @@ class Catcher(NamedTuple):
             return f"exploration `{self.exploration}`"
         if self.seed is not None:
             return f"strict seed {self.seed}"
+        if self.run is not None:
+            return f"seed {self.run.seed}, with {self.run.hosts} hosts for {self.run.seconds} s"
         return f"`{self.test}`"
 
 
-def of_tier_a() -> list[Mutant]:
-    """The mutants of the numbered rules of tier A, in the order of the rules."""
+def of_numbered_rules() -> list[Mutant]:
+    """The mutants of the numbered rules, in the order of the rules."""
     every = (*MUTANTS.values(), *TESTED.values())
-    found = [mutant for mutant in every if re.match(r"[SV]\d", mutant.rule) and mutant.rule not in ONLY_FOR_TIER_B]
+    found = [mutant for mutant in every if re.match(r"[SV]\d", mutant.rule)]
     return sorted(found, key=lambda mutant: (mutant.rule[0], int(re.findall(r"\d+", mutant.rule)[0])))
 
 
 def listed() -> dict[str, int | str]:
-    """Mutant → its strict seed or its test. An explored mutant names its exploration itself."""
+    """Mutant → its strict seed, its test or `SHOWN`. An explored mutant names its exploration itself."""
     return tomllib.loads(Path(__file__).with_suffix(".toml").read_text())
 
 
 def catchers() -> dict[str, Catcher]:
     """Mutant → what catches it. Mutants for which nothing is named are missing."""
     named, table = listed(), {}
-    for mutant in of_tier_a():
+    for mutant in of_numbered_rules():
+        entry = named.get(mutant.name, "")
         if mutant.explored is not None:
             table[mutant.name] = Catcher(exploration=mutant.explored.world)
-        elif (entry := named.get(mutant.name, "")) != "":
-            table[mutant.name] = Catcher(seed=entry) if isinstance(entry, int) else Catcher(test=entry)
+        elif isinstance(entry, int):
+            table[mutant.name] = Catcher(seed=entry)
+        elif entry == SHOWN:
+            table[mutant.name] = Catcher(run=mutant.shown)
+        elif entry:
+            table[mutant.name] = Catcher(test=entry)
     return table

@@ -1,10 +1,11 @@
 """Finds the mutants that pytest catches: each is applied to the core, and the tests run until one fails."""
 
 import contextlib
+import gc
 import io
 import multiprocessing
 import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from types import FrameType
 
@@ -12,6 +13,7 @@ import pytest
 
 from ringipam.errors import RequestError
 from sim.mutants import applied
+from sim.mutants.forks import in_forks
 
 CPU_SECONDS_MAX = 60
 """One test may take that long, as a mutant can make it run forever. All tests together take longer."""
@@ -52,10 +54,46 @@ def tested(names: Sequence[str], arguments: Sequence[str], jobs: int) -> Iterato
         yield from zip(names, pool.imap(partial(_first_failure, tests, arguments), names), strict=True)
 
 
-def fails(name: str, test: str) -> bool:
-    """Whether one test fails on a mutant. Raises RequestError if pytest itself fails, as when the test is gone."""
-    _limit_time()
-    return bool(_first_failure(_Tests(), [test, "-p", "no:schemathesis", "--hypothesis-profile", "quick"], name))
+class _NamedTests(_Tests):
+    """A pytest plugin that collects the tests once, and runs each with its mutant in a process of its own."""
+
+    def __init__(self, tests: Mapping[str, str], jobs: int) -> None:
+        super().__init__()
+        self._tests = tests
+        self._jobs = jobs
+        self.missing: list[str] = []
+        self.caught: dict[str, bool] = {}
+
+    def pytest_runtestloop(self, session: pytest.Session) -> bool:
+        items = {item.nodeid: item for item in session.items}
+        self.missing = [test for test in self._tests.values() if test not in items]
+        if not self.missing:
+            self.caught = dict(in_forks(partial(self._fails, items), self._tests, self._jobs))
+        return True
+
+    def _fails(self, items: Mapping[str, pytest.Item], name: str) -> bool:
+        item = items[self._tests[name]]
+        gc.freeze()  # a collection would copy every page of the parent
+        _limit_time()
+        with applied(name):
+            item.ihook.pytest_runtest_protocol(item=item, nextitem=None)
+        return bool(self.failed)
+
+
+def failing(tests: Mapping[str, str], jobs: int) -> dict[str, bool]:
+    """Mutant → whether its test fails on it. Raises RequestError if a test is gone.
+
+    A test that always fails would prove nothing. So only tests count that CI also runs on the sound core.
+    """
+    if not tests:
+        return {}
+    plugin = _NamedTests(tests, jobs)
+    files = sorted({test.partition("::")[0] for test in tests.values()})
+    options = "-m", "not beyond_ci", "-p", "no:schemathesis", "--hypothesis-profile", "quick", "--capture=sys"
+    _first_failure(plugin, [*files, *options], "")
+    if plugin.missing:
+        raise RequestError(f"CI does not run the test {', '.join(plugin.missing)}")
+    return plugin.caught
 
 
 def _first_failure(tests: _Tests, arguments: Sequence[str], name: str) -> str:

@@ -1,5 +1,7 @@
-"""The table of what catches the mutants of tier A is complete, and what it names exists."""
+"""The table of what catches the mutants of the numbered rules is complete, and true."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -7,7 +9,7 @@ import pytest
 from ringipam.features import FEATURES
 from sim.__main__ import main
 from sim.mutants import caught
-from sim.mutants.caught import catchers, listed, of_tier_a
+from sim.mutants.caught import catchers, listed, of_numbered_rules
 
 pytestmark = pytest.mark.long
 
@@ -15,8 +17,8 @@ pytestmark = pytest.mark.long
 ROOT = Path(__file__).parents[2]
 
 
-def test_every_mutant_of_a_rule_of_tier_a_is_in_the_table() -> None:
-    missing = [mutant.name for mutant in of_tier_a() if mutant.name not in catchers()]
+def test_every_mutant_of_a_numbered_rule_is_in_the_table() -> None:
+    missing = [mutant.name for mutant in of_numbered_rules() if mutant.name not in catchers()]
 
     assert not missing, "add to sim/mutants/caught.toml the test that `python -m sim mutants --check NAME` prints"
 
@@ -30,28 +32,44 @@ def test_an_empty_entry_counts_as_missing_but_seed_0_does_not(monkeypatch: pytes
 
 @pytest.mark.feature("virtual", "spares", "machines", "by_routes")
 def test_the_table_names_no_mutant_that_is_gone() -> None:
-    assert not listed().keys() - {mutant.name for mutant in of_tier_a()}
+    assert not listed().keys() - {mutant.name for mutant in of_numbered_rules()}
 
 
-def test_the_named_tests_exist() -> None:
-    for test in {catcher.test for catcher in catchers().values() if catcher.test}:
-        file, _, name = test.partition("::")
-        if not file.startswith("tests/features/") or file.split("/")[2] in FEATURES:
-            assert f"def {name.partition('[')[0]}(" in (ROOT / file).read_text(), test
+@pytest.mark.slow
+@pytest.mark.feature(*FEATURES)
+def test_every_mutant_of_a_numbered_rule_is_caught() -> None:
+    """The command spreads them over all cores. CONTRIBUTING.md says how to find a seed anew."""
+    command = sys.executable, "-m", "sim", "mutants", "--named"
+
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+    assert [line for line in done.stdout.splitlines() if "NOT CAUGHT" in line] == []
+    assert (done.returncode, done.stderr) == (0, "")
+    assert done.stdout.endswith(f"{len(catchers())} of {len(catchers())} mutants caught\n")
 
 
-def test_the_command_prints_all_three_kinds(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_prints_each_kind(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["mutants", "--table"]) == 0
 
     table = capsys.readouterr().out
-    assert all(kind in table for kind in ("| strict seed ", "| exploration `", "| `tests/core/"))
+    assert all(kind in table for kind in ("| strict seed ", "| seed ", "| exploration `", "| `tests/core/"))
 
 
 def test_the_command_fails_if_a_named_test_does_not_catch_its_mutant(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    harmless = "tests/sim/test_caught.py::test_the_named_tests_exist"
+    harmless = "tests/sim/test_caught.py::test_an_empty_entry_counts_as_missing_but_seed_0_does_not"
     monkeypatch.setattr(caught, "listed", lambda: {"version-not-raised": 7, "promises-not-durable": harmless})
 
     assert main(["mutants", "--named", "version-not-raised", "promises-not-durable", "--jobs", "1"]) == 1
     assert "1 of 2 mutants caught" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("test", ["test_that_is_gone", "test_a_mutant_is_caught[version-not-raised]"])
+def test_a_test_that_ci_does_not_run_on_the_sound_core_catches_nothing(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, test: str
+) -> None:
+    monkeypatch.setattr(caught, "listed", lambda: {"version-not-raised": f"tests/sim/test_mutants.py::{test}"})
+
+    assert main(["mutants", "--named", "version-not-raised"]) == 2
+    assert "CI does not run the test" in capsys.readouterr().err
