@@ -8,7 +8,7 @@ import pytest
 import trio
 from histories import Result, run
 
-pytestmark = pytest.mark.beyond_ci
+pytestmark = [pytest.mark.long, pytest.mark.slow]
 
 
 SEEDS = 40

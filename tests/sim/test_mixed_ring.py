@@ -54,7 +54,6 @@ def mixed_world(hosts: str, *, dial: dict[str, list[str]] | None = None) -> Worl
 # ── one ring ─────────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.beyond_ci
 @pytest.mark.parametrize("seed", range(6))
 def test_hosts_change_their_release_one_by_one_under_load_and_faults(seed: int) -> None:
     result = run(RunPlan(seed, hosts=4, seconds=40, copies=2, released=ARCHIVE))
