@@ -66,6 +66,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(pytest.mark.skip(reason=f"needs {missing}"))
 
 
+def pytest_collection_finish() -> None:
+    gc.freeze()  # or each full collection would go through all tests and modules
+
+
 def _lacks_a_feature(item: pytest.Item) -> bool:
     return any(name not in FEATURES for marker in item.iter_markers("feature") for name in marker.args)
 

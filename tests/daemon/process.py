@@ -7,6 +7,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+import warm
+
 from ringipam import Client, DaemonUnreachableError
 
 PROGRAM = (sys.executable, "-m", "ringipam")
@@ -24,6 +26,8 @@ class Daemon:
     process: subprocess.Popen[str] | None = None
     name: str = "h1"
     program: tuple[str, ...] = PROGRAM
+    is_forked: bool = True
+    """A test of how Python starts or ends needs a process of its own."""
 
     @property
     def socket(self) -> Path:
@@ -46,8 +50,9 @@ class Daemon:
     def start(self) -> Client:
         """Launch the daemon and wait until it answers. The caller closes the client."""
         self.directory.mkdir(parents=True, exist_ok=True)
+        start = warm.start if self.is_forked else subprocess.Popen
         with (self.directory / "log").open("a") as log:
-            self.process = subprocess.Popen(self.command(), stdout=log, stderr=log, text=True)
+            self.process = start(self.command(), stdout=log, stderr=log, text=True)
         client = Client(self.socket)
         end = time.monotonic() + 30
         while True:
@@ -61,7 +66,7 @@ class Daemon:
 
     def refuses_to_start(self) -> str:
         """Launch a daemon that cannot start, and return its error message, which must be a single line."""
-        done = subprocess.run(self.command(), capture_output=True, text=True, check=False, timeout=30)
+        done = warm.run(self.command(), timeout=30)
         assert done.returncode == 1, (done.returncode, done.stderr)
         complaints = [line for line in done.stderr.splitlines() if line.startswith("ringipam: ")]
         assert len(complaints) == 1, done.stderr

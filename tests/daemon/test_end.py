@@ -11,6 +11,12 @@ from ringipam import Client, DaemonUnreachableError, Lease, NotReadyError
 WAITING = 20
 
 
+@pytest.fixture
+def daemon(daemon: Daemon) -> Daemon:
+    daemon.is_forked = False
+    return daemon
+
+
 def test_sigterm_while_requests_wait_ends_with_0_and_tells_them(daemon: Daemon) -> None:
     daemon.options = (*daemon.options, "--init", "consensus=3")
     client = daemon.start()

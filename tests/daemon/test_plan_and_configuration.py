@@ -9,6 +9,7 @@ from io import StringIO
 from pathlib import Path
 
 import pytest
+import warm
 from daemons import until
 from ports import free_port
 from process import ALONE, PROGRAM, Daemon
@@ -28,7 +29,7 @@ hosts = ["edge"]
 
 def run(daemon: Daemon, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
     command = [*PROGRAM, arguments[0], "--socket", str(daemon.socket), *arguments[1:]]
-    return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+    return warm.run(command, stdin)
 
 
 def output(daemon: Daemon, *arguments: str, stdin: str = "") -> str:

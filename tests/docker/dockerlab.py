@@ -79,11 +79,11 @@ class CommandError(AssertionError):
     """A command failed. The message is what it printed on standard error."""
 
 
-def run(*command: str, input_text: str | None = None) -> str:
-    done = warm.run(command, input_text, timeout=120)
+def run(*command: str, input_bytes: bytes | None = None) -> str:
+    done = warm.run(command, input_bytes, timeout=120, text=False)
     if done.returncode:
-        raise CommandError(done.stderr.strip() or f"{command} exited {done.returncode}")
-    return done.stdout
+        raise CommandError(done.stderr.decode().strip() or f"{command} exited {done.returncode}")
+    return done.stdout.decode()
 
 
 class Unix(http.client.HTTPConnection):

@@ -254,7 +254,7 @@ def test_a_network_without_a_subnet_is_refused_where_the_whole_range_is_routed_a
 def test_a_device_behind_a_parent_without_an_address_keeps_its_own(hosts: Sequence[Host]) -> None:
     host = hosts[0]
     commands = f"link add wire up type veth peer wire netns {host.namespace}\naddress add 10.32.77.2/25 dev wire\n"
-    run("ip", "-n", f"{host.lab.prefix}-sw", "-batch", "-", input_text=commands)
+    run("ip", "-n", f"{host.lab.prefix}-sw", "-batch", "-", input_bytes=commands.encode())
     host.enter("ip", "link", "set", "wire", "up")
     options = "-d", "macvlan", "-o", "parent=wire", "--subnet", "10.32.77.0/25", "--gateway", "10.32.77.1"
     host.network("lan", *options)

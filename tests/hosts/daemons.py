@@ -15,6 +15,9 @@ from typing import Any, Protocol
 
 import trio
 
+FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.02, 0.25
+"""The pauses of `until` grow, as many conditions run a program."""
+
 
 class Served(Protocol):
     """A host or a daemon with an API."""
@@ -58,10 +61,12 @@ def warnings(host: Served, about: str = "") -> str:
 def until(what: str, condition: Callable[[], Any], timeout_s: float = 20.0) -> Any:
     """Wait until the condition is true, and return its value. Fails with `what` after the timeout."""
     end = time.monotonic() + timeout_s
+    pause_s = FIRST_PAUSE_S
     while time.monotonic() < end:
         if found := condition():
             return found
-        time.sleep(0.05)
+        time.sleep(pause_s)
+        pause_s = min(1.25 * pause_s, LONGEST_PAUSE_S)
     raise AssertionError(f"not within {timeout_s} s: {what}")
 
 

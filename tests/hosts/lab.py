@@ -10,7 +10,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -114,7 +114,7 @@ class Host:
         if wait:
             until(f"{self.name} answers: {self.log}", self.answers, START_S)
 
-    def spawn(self, *options: str) -> None:
+    def spawn(self, *options: str, start: Callable[..., subprocess.Popen[str]] = warm.start) -> None:
         if not any(option in ("--insecure", "--ca", "--password-file") for option in options):
             options = ("--password-file", str(self.lab.password), *options)
         command = self.command(*options)
@@ -122,7 +122,7 @@ class Host:
             command = warm.with_prelude(command, WITHOUT_WAIT)
         self.waits_for_older_ring = True
         with (self.directory / "log").open("a") as log:
-            self.daemon = warm.start(command, stdout=log, stderr=log, text=True)
+            self.daemon = start(command, stdout=log, stderr=log, text=True)
 
     def answers(self) -> bool:
         if self.daemon is not None and self.daemon.poll() is not None:

@@ -7,7 +7,7 @@ A command may begin with any programs that prepare a process, such as `nsenter`,
 3. The fork becomes a child of this process, and the placeholder is killed. So signals and exit statuses are real.
 
 A fork cannot take over another user, fewer rights, other limits or another locale. A placeholder that has any of those
-goes on, and starts Python in the usual way.
+goes on, and starts Python in the usual way. The command line of a fork in /proc stays that of the warm process.
 """
 
 import atexit
@@ -34,12 +34,12 @@ PR_SET_CHILD_SUBREAPER = 36
 _one_at_a_time = threading.Lock()
 
 
-def start(command: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
+def start(command: Sequence[str], stdin: int = subprocess.DEVNULL, **options: Any) -> subprocess.Popen[Any]:
     """Like `subprocess.Popen`. Only `python -m ringipam` is forked, with or without a prelude."""
     at = _python_in(command)
     if at is None:
-        return subprocess.Popen(command, **options)
-    process = subprocess.Popen([*command[:at], *PLACEHOLDER, *command[at:]], **options)
+        return subprocess.Popen(command, stdin=stdin, **options)
+    process = subprocess.Popen([*command[:at], *PLACEHOLDER, *command[at:]], stdin=stdin, **options)
     if os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT).si_code != os.CLD_STOPPED:
         return process
     placeholder = (children(process.pid) or [process.pid])[0]  # `nsenter --pid` forks, and stops with its child
@@ -57,13 +57,13 @@ def start(command: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
 
 
 def run(
-    command: Sequence[str], input_text: str | None = None, timeout: float | None = None, **options: Any
-) -> subprocess.CompletedProcess[str]:
-    """Like `subprocess.run` that captures text. The caller looks at the exit status."""
-    stdin = None if input_text is None else subprocess.PIPE
-    with start(command, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options) as process:
+    command: Sequence[str], sent: str | bytes | None = None, timeout: float | None = None, *, text: bool = True
+) -> subprocess.CompletedProcess[Any]:
+    """Like `subprocess.run` that captures the output. The caller looks at the exit status."""
+    stdin = subprocess.DEVNULL if sent is None else subprocess.PIPE
+    with start(command, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=text) as process:
         try:
-            output, errors = process.communicate(input_text, timeout)
+            output, errors = process.communicate(sent, timeout)
         finally:
             process.kill()
     return subprocess.CompletedProcess(command, process.returncode, output, errors)

@@ -1,11 +1,14 @@
 """The releases of ringipam. Each has a folder here with its data. The latest also has its source and programs."""
 
+import atexit
 import json
 import os
+import shutil
 import sys
 import tarfile
+import tempfile
 import tomllib
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
@@ -24,18 +27,10 @@ class Release:
         self.data_folder = self.folder / PROMISED if has_promised else self.folder
         self._into = into
 
-    @cached_property
+    @property
     def source(self) -> Path:
-        """The unpacked source of the release. It runs in the environment of the tests."""
-        path = self._into / f"ringipam-{self.commit}"
-        with tarfile.open(self.folder / SOURCE) as archive:
-            archive.extractall(path, filter="data")
-        # Without its own metadata, the release would tell other hosts the version of the installed package.
-        version = tomllib.loads((path / "pyproject.toml").read_text())["project"]["version"]
-        metadata = path / f"ringipam-{version}.dist-info/METADATA"
-        metadata.parent.mkdir(exist_ok=True)
-        metadata.write_text(f"Metadata-Version: 2.1\nName: ringipam\nVersion: {version}\n")
-        return path
+        """The unpacked source of the release. It runs in the environment of the tests, and no test may change it."""
+        return _unpacked(self.folder / SOURCE)
 
     @cached_property
     def data(self) -> Path:
@@ -60,6 +55,22 @@ class Release:
     def environment(self) -> dict[str, str]:
         """For programs that import this release."""
         return {**os.environ, "PYTHONPATH": str(self.source)}
+
+
+@cache
+def _unpacked(source: Path) -> Path:
+    """All tests of a process share one copy, as compiling a release costs more than most of them."""
+    path = Path(tempfile.mkdtemp(prefix=f"ringipam-{source.parent.name}-"))
+    atexit.register(shutil.rmtree, path)
+    path.chmod(0o755)
+    with tarfile.open(source) as archive:
+        archive.extractall(path, filter="data")
+    # Without its own metadata, the release would tell other hosts the version of the installed package.
+    version = tomllib.loads((path / "pyproject.toml").read_text())["project"]["version"]
+    metadata = path / f"ringipam-{version}.dist-info/METADATA"
+    metadata.parent.mkdir()
+    metadata.write_text(f"Metadata-Version: 2.1\nName: ringipam\nVersion: {version}\n")
+    return path
 
 
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/data.tar.xz"))

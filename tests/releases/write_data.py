@@ -26,6 +26,7 @@ from release import PROMISED, Release
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "hosts"))
 
+import warm
 from daemons import until
 
 View = dict[str, Any]
@@ -87,7 +88,7 @@ class Host:
 
     def start(self, *more: str) -> None:
         with self._log.open("ab") as log:
-            self._process = subprocess.Popen([*self._program, "launch", *self._options, *more], stdout=log, stderr=log)
+            self._process = warm.start([*self._program, "launch", *self._options, *more], stdout=log, stderr=log)
 
     def answers(self) -> bool:
         assert self._process is not None
@@ -121,7 +122,7 @@ class Host:
 
     def cli(self, *arguments: str) -> str:
         command = [*self._program, *arguments, "--socket", str(self.socket)]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        done = warm.run(command)
         assert done.returncode == 0, f"{self.name}: {' '.join(arguments)}: {done.stderr}"
         return done.stdout.strip()
 

@@ -2,9 +2,10 @@
 
 import subprocess
 
+import warm
 from process import PROGRAM, Daemon
 
 
 def cli(daemon: Daemon, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [*PROGRAM, *arguments, "--socket", str(daemon.socket)]
-    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    return warm.run(command, timeout=60)

@@ -41,7 +41,7 @@ def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[DockerLab]:
 
 
 def command(host: Host, *arguments: str) -> subprocess.CompletedProcess[str]:
-    return warm.run(host.inside(*host.program, *arguments, "--socket", str(host.socket)), input_text="")
+    return warm.run(host.inside(*host.program, *arguments, "--socket", str(host.socket)))
 
 
 def does(host: Host, *arguments: str):

@@ -187,8 +187,7 @@ def test_a_restarted_host_removes_links_that_are_unmarked_or_down(host):
 
 def test_a_release_lists_no_links(tmp_path):
     source = """
-        from ringipam.features.guests.wirings import WAIT_S
-from ringipam.kernel import guests
+        from ringipam.kernel import guests
         from ringipam.model.guests import name_for
         with open_host(replace(config, init="alone")) as host:
             first, second, third, unlinked, disconnected = (host.allocate(name) for name in "abcde")

@@ -1,8 +1,8 @@
 """Real hosts that serve machines by DHCP."""
 
-import subprocess
 from collections.abc import Sequence
 
+import warm
 from daemons import until
 from lab import RINGIPAM, Host, Lab, run
 
@@ -22,7 +22,7 @@ def machine(host: Host, action: str, *arguments: str) -> str:
 
 def refusal(host: Host, *arguments: str) -> str:
     command = *RINGIPAM, *arguments, "--socket", str(host.socket)
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    done = warm.run(command)
     assert done.returncode == 1, done
     assert done.stderr.count("\n") == 1, done.stderr
     return done.stderr

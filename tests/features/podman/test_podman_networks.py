@@ -2,13 +2,13 @@
 
 import json
 import shutil
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+import warm
 from lab import RINGIPAM
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "runtimes"))
@@ -33,14 +33,14 @@ def command(machine: Machine, *arguments: str) -> list[str]:
 
 
 def does(machine: Machine, *arguments: str) -> Any:
-    done = subprocess.run([*command(machine, *arguments), "--json"], capture_output=True, text=True, check=False)
+    done = warm.run([*command(machine, *arguments), "--json"])
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
 
 def refuses(machine: Machine, *arguments: str) -> str:
     before = machine.leases()
-    done = subprocess.run(command(machine, *arguments), capture_output=True, text=True, check=False)
+    done = warm.run(command(machine, *arguments))
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1), done.stderr
     assert machine.leases() == before
     return done.stderr
