@@ -43,6 +43,7 @@ TEXTS = {
     "ascii": "correct horse\r\n",
     "umlaut": "Büro\u00a0im Süden\n",
     "euro first": "€ for a horse\nbattery staple\n",
+    "polish": "hasło-tajne\n",  # in UTF-16 without a mark, this is valid UTF-8 too
     "zero byte first": "\u4e00 horse for all\n",
 }
 ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32")
