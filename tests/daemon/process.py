@@ -27,7 +27,7 @@ class Daemon:
     name: str = "h1"
     program: tuple[str, ...] = PROGRAM
     is_forked: bool = True
-    """A test of how Python starts or ends needs a process of its own."""
+    """A fork has imported all of ringipam, and lacks its own command line in /proc (tests/hosts/warm.py)."""
 
     @property
     def socket(self) -> Path:

@@ -96,6 +96,7 @@ def ask(port: int, path: str, token: str) -> tuple[int, str]:
 
 def test_no_secret_is_seen_in_logs_views_or_the_process_list(tmp_path: Path) -> None:
     first, second = pair(tmp_path)
+    first.is_forked = second.is_forked = False
     http = free_port()
     token_file = write(tmp_path / "1/token", TOKEN)
     write(tmp_path / "1/password", OLD, NEW)

@@ -30,6 +30,7 @@ def test_the_example_has_a_command_that_the_daemon_answers(
         command = [*daemon.program, "motd", *text, "--socket", str(daemon.socket)]
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=30)
 
+    daemon.is_forked = False
     daemon.start().close()
 
     assert motd("Back at noon").returncode == 0

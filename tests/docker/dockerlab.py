@@ -120,7 +120,7 @@ class Host:
         self.options: tuple[str, ...] = ()
         """Additional options of the ringipam daemon."""
         self.program: tuple[str, ...] = RINGIPAM
-        """Where the daemon's package is. An earlier release has another place."""
+        """The command `ringipam`, of today or of an earlier release."""
         self._first: subprocess.Popen[bytes] | None = None
         self._pid = 0
         self._docker: subprocess.Popen[bytes] | None = None

@@ -10,7 +10,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -63,6 +63,8 @@ class Host:
     directory: Path
     daemon: subprocess.Popen[str] | None = None
     containers: list[str] = field(default_factory=list)
+    is_forked: bool = True
+    """A fork has imported all of ringipam, and lacks its own command line in /proc (warm.py)."""
     waits_for_older_ring: bool = False
     """A host's first daemon does not wait, unless a test sets this. Later daemons do, as they may have lost a disk."""
 
@@ -114,13 +116,14 @@ class Host:
         if wait:
             until(f"{self.name} answers: {self.log}", self.answers, START_S)
 
-    def spawn(self, *options: str, start: Callable[..., subprocess.Popen[str]] = warm.start) -> None:
+    def spawn(self, *options: str) -> None:
         if not any(option in ("--insecure", "--ca", "--password-file") for option in options):
             options = ("--password-file", str(self.lab.password), *options)
         command = self.command(*options)
         if not self.waits_for_older_ring:
             command = warm.with_prelude(command, WITHOUT_WAIT)
         self.waits_for_older_ring = True
+        start = warm.start if self.is_forked else subprocess.Popen
         with (self.directory / "log").open("a") as log:
             self.daemon = start(command, stdout=log, stderr=log, text=True)
 

@@ -95,6 +95,7 @@ def test_a_daemon_from_a_shell_has_more_files_than_its_clients_can_use_up(tmp_pa
 def test_a_daemon_outlasts_it_with_its_virtual_address(tmp_path: Path) -> None:
     with Lab(tmp_path, 1) as lab:
         [host] = lab.hosts
+        host.is_forked = False  # an import that comes late would fail
         host.launch()
         first = host.allocate("c1")
         (tmp_path / "plan").write_text('[group.web]\naddresses = ["192.168.77.100/24@br0"]\n')

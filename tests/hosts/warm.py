@@ -31,6 +31,9 @@ RIGHTS = ("Uid", "Gid", "Groups", "Cap", "NoNewPrivs", "Seccomp")
 READ_AT_PYTHONS_START = (b"PYTHON", b"LANG", b"LC_", b"TZ", b"SSL_", b"OPENSSL_")
 PR_SET_CHILD_SUBREAPER = 36
 
+ENVIRONMENT = dict(os.environ)
+"""That of the warm process. The test that happens to start it may have changed the variables."""
+
 _one_at_a_time = threading.Lock()
 
 
@@ -112,7 +115,9 @@ def _settings_of(pid: int) -> list[object]:
 @cache
 def _warm_process() -> subprocess.Popen[str]:
     command = sys.executable, Path(__file__).with_name("warm_process.py")
-    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+    process = subprocess.Popen(
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1, env=ENVIRONMENT
+    )
     atexit.register(process.communicate)
     assert process.stdout.readline() == "ready\n"
     return process

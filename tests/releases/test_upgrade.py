@@ -49,6 +49,10 @@ class Upgradable(Host):
         command = super().command(*options)
         return [*command[:inside], *self.program, *command[inside + len(RINGIPAM) :]]
 
+    def spawn(self, *options: str) -> None:
+        self.is_forked = False
+        super().spawn(*options)
+
     def cli(self, *arguments: str, check: bool = True) -> str:
         return run(*self.program, *arguments, "--socket", str(self.socket), check=check).strip()
 

@@ -150,7 +150,8 @@ def test_dockers_containers_keep_their_servers_and_a_second_one_needs_a_reason(s
     host, _ = site.machines
     host.write("/etc/resolv.conf", f"nameserver {UPSTREAM}\nsearch a.test b.test\ndomain c.test\n")
     host.write(CONFIG, json.dumps({"dns": [OTHER]}))
-    host.spawn(*DNS, start=subprocess.Popen)  # the command looks for `launch` in /proc
+    host.is_forked = False  # the command looks for `launch` in /proc
+    host.launch(*DNS, wait=False)
 
     done = dns(host, "connect-docker")  # it waits for the start
     assert (done["dns"], done["dns-search"]) == ([SERVER], ["ringipam.internal", "c.test"])
