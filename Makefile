@@ -1,5 +1,5 @@
 # `make launch` runs a node; `make test` runs the checks and tests. `make` alone lists the targets.
-PYTHON := python3
+PYTHON := python3.15
 VENV := .venv
 PY := $(VENV)/bin/python
 PIP := $(PY) -m pip install --quiet --disable-pip-version-check

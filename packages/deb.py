@@ -63,7 +63,7 @@ Architecture: {{architecture}}
 Maintainer: The ringipam project
 Installed-Size: {{size_kb}}
 Depends: libc6 (>= {GLIBC}), libgcc-s1, passwd
-Recommends: nftables
+Recommends: ca-certificates, nftables
 Suggests: containernetworking-plugins, dnsmasq-base, iptables, wireguard-go
 Section: net
 Priority: optional
