@@ -1,7 +1,10 @@
 """An old disk issues an address again. `conflicts` names the first holder until it has stopped using it."""
 
 import pytest
+from msgspec.structs import replace
 from support.holders import allocate_all, in_doubt, leased
+from support.peers import B
+from support.solo import claim, keeping_copies, request
 from support.two_rings import give_up, two_rings
 from support.verbs import answer, refusal, restart
 from support.worlds import world_of
@@ -10,6 +13,9 @@ from ringipam.api.cluster import AddRange, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leases, Reconcile, Release
 from ringipam.api.request import Verb
 from ringipam.api.views import ShowConflicts
+from ringipam.core.wire.claims import Claim
+from ringipam.core.wire.leases import Registration, StoreLasting
+from ringipam.core.wire.space import Denied, Dispute
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_cidr
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE
@@ -395,3 +401,20 @@ def test_a_resolution_keeps_a_claim_whose_holder_has_got_the_address_again_from_
     world.run_for(30_000)
 
     assert kept_after_take_and_reconcile(world, first) == [first.at]
+
+
+def test_s34_a_claim_by_the_other_party_does_not_end_the_conflict_over_a_displaced_user() -> None:
+    """B has given ann's address to bob, and has released bob since. Ann may still use the address."""
+    solo = keeping_copies()
+    of_ann = leased(solo.answer(claim("user:ann", "10.0.0.5", 28)))
+    solo.link(B)
+    solo.receive(B, Dispute(1, (of_ann.span,), ""))
+    of_bob = replace(of_ann, id="user:bob", lease="b" * 16)
+    issued = Registration(of_bob.at, Claim(0, 9, B, B), 1, of_bob, held=True)
+    for change in issued, issued._replace(number=2, held=False):
+        solo.receive(B, StoreLasting(number=0, segments=(), changes=(change,)))
+
+    answers = solo.receive(B, request(1, solo, exact="10.0.0.5"))
+
+    assert [type(body) for body in answers] == [Denied]
+    assert "user:ann" in str(solo.answer(ShowConflicts()))
