@@ -87,8 +87,8 @@ MUTANTS = (
             "NothingGrowsWithoutBound",
             "EveryLeaseWasAskedFor",
         ),
-        (Edit(Peer.step, "cancel(request)", "pass"),),
-        shown=Shown(3),
+        (Edit(Peer.step, "self._cancel(request)", "pass"),),
+        shown=Shown(2),
     ),
     Mutant(
         "answered-numbers-lost-by-restart",
