@@ -134,7 +134,7 @@ MUTANTS = (
         "A restarted peer issues at once what was resting.",
         ("ReleasedAddressesRest", "RisesFromEveryRecord"),
         (Edit(AddressTable._fill, "sorted(stored.quarantine.items())", "()"),),
-        shown=Shown(2),
+        shown=Shown(4),
     ),
     Mutant(
         "rests-are-cut-short",

@@ -20,7 +20,7 @@ MUTANTS = (
         "Requests wait beyond their caller's time.",
         ("EveryRequestAnswered",),
         (Edit(Allocator.ask, "pending, verb.timeout_ms)", "pending)"),),
-        shown=Shown(1),
+        shown=Shown(2),
     ),
     Mutant(
         "waiting-requests-not-looked-at",

@@ -141,7 +141,7 @@ MUTANTS = (
         "Who adds a range is told that it was added, though another one was, with which it has addresses in common.",
         ("RangesAreAgreedOn",),
         (Edit(Rounds._fulfilled, " and request.added", ""),),
-        shown=Shown(7, seconds=20, hosts=3, faults="range-add"),
+        shown=Shown(0, seconds=20, hosts=3, faults="range-add"),
         standard=False,
     ),
     Mutant(
