@@ -26,7 +26,7 @@ MUTANTS = (
     one_user(
         "S37",
         "gateway-claimed-elsewhere",
-        8,
+        1,
         "A user claims an address that another host has as its gateway.",
         Edit(Admission.may_claim, "self.holders.check_not_of_another(address, address + 1)", "pass"),
     ),
