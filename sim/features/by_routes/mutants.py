@@ -9,7 +9,7 @@ MUTANTS = (
     one_user(
         "S26",
         "new-range-takes-routed-addresses",
-        82,
+        20,
         "A member agrees to a new range without naming the addresses that its containers have there.",
         Edit(Pledges.leased_not_possessed, "*self.holders.leased_not_owned().values(), ", ""),
     ),

@@ -155,7 +155,7 @@ MUTANTS = (
     one_user(
         "S8",
         "leased-addresses-taken-over",
-        82,
+        40,
         "The coordinator of a removal keeps the addresses that the host behind the removed peer still leases.",
         Edit(Scopes.divided, "in view.leased:", "in ():"),
     ),
