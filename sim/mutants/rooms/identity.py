@@ -19,7 +19,7 @@ MUTANTS = (
     one_user(
         "S36",
         "users-stay-behind",
-        101,
+        139,
         "A host that changes to another ring brings no leases of users, machines and devices.",
         Edit(Rejoins._finish_rejoin, "if not same_ring and not verb.drop_leases:", "if False:"),
     ),

@@ -35,7 +35,7 @@ MUTANTS = (
     one_user(
         "S37",
         "gateway-over-a-ticket",
-        9,
+        52,
         "A host takes an address that a silent member has by routes.",
         Edit(Gateways.why_not_gateway, "verb.has_ticket", "False"),
     ),
