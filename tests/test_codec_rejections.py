@@ -69,6 +69,7 @@ json_like = st.recursive(
 )
 
 
+@pytest.mark.long
 @given(message=st.one_of(list(MESSAGES.values())), value=json_like, data=st.data())
 def test_any_value_in_the_place_of_another_raises_nothing_but_a_peer_error(
     message: Message, value: object, data: st.DataObject

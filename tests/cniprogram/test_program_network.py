@@ -153,6 +153,7 @@ def add_service(host: Host, address: str) -> None:
         subprocess.run([*entering(host.namespace), "iptables", "-t", "nat", "-I", *rule], check=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("routed", [True, False])
 def test_containers_of_two_hosts_reach_each_other_the_world_and_themselves_through_a_service(
     hosts: Callable[..., list[Host]], namespaces: Callable[[str], str], routed: bool

@@ -12,6 +12,7 @@ ROOT = Path(__file__).parents[2]
 FILE = re.compile(r"```python\n# (ringipam/features/motd/\w+\.py)\n(.*?)```", re.DOTALL)
 
 
+@pytest.mark.long
 def test_the_example_has_a_command_that_the_daemon_answers(
     daemon: Daemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -10,6 +10,7 @@ from dockerlab import DockerLab, missing, run
 pytestmark = pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")
 
 
+@pytest.mark.long
 def test_the_warning_has_the_command_that_ends_it() -> None:
     with DockerLab(1) as lab:
         (host,) = lab.start()

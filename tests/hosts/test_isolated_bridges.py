@@ -44,6 +44,7 @@ def start_containers(host: TunnelHost, daemon: Client) -> list[Container]:
     return [start_on_bridge(host, bridge, blocks[bridge]) for bridge in BRIDGES]
 
 
+@pytest.mark.long
 @pytest.mark.feature("networks")
 @pytest.mark.parametrize("options", [(), ("--tunnels",)], ids=["routes", "tunnels"])
 def test_a_network_crosses_hosts_and_the_bridges_of_a_host_stay_apart(tmp_path: Path, options: tuple[str, ...]) -> None:

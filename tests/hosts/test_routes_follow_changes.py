@@ -74,6 +74,7 @@ def take_reports(follower: Follower, changes: NetworkChanges, own: Netlink) -> N
         follower.table.note(is_added, route)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(10))
 async def test_the_kernel_and_the_tunnel_forward_each_address_as_after_a_full_comparison(host: str, seed: int) -> None:
     chance, solo = random.Random(seed), Solo(str(RANGE))

@@ -114,6 +114,7 @@ def drawn(chance: Random) -> tuple[Opening, list[int]]:
     return opening, addresses
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("table", ["filter", "raw"])
 def test_each_packet_gets_the_same_verdict_as_with_all_hosts_in_front(table: str) -> None:
     verdicts = set()

@@ -91,6 +91,7 @@ def test_ctrl_c_ends_the_imports_of_python_m_sim_too() -> None:
     assert ended(*PLAY, at="ringipam/errors.py:<module>", package="sim") == (130, "", "")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("at", "call"), [("play/site.py:Site.join", 2), ("play/chart.py:page", 1)], ids=["a-further-play", "the-page"]
 )

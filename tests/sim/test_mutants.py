@@ -209,6 +209,7 @@ def test_the_command_fails_if_a_mutant_survives(
     assert "NOT CAUGHT in 2 seeds" in capsys.readouterr().out
 
 
+@pytest.mark.long
 def test_the_command_explores_for_mutants_that_seeds_seldom_show(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["mutants", "gone-before-the-heirs-have-it", "--jobs", "1"]) == 0
 

@@ -331,6 +331,7 @@ def draw_files(draw: Random) -> None:
     save("\n".join(lines), burst, plan if {"web", "db"} & {*pools} else "", f'at = "3s", {event}', seconds=14)
 
 
+@pytest.mark.long
 @pytest.mark.feature("networks")
 @pytest.mark.effort
 @pytest.mark.parametrize("seed", range(times(2, 60)))

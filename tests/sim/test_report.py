@@ -69,6 +69,7 @@ def test_sampled_sizes_are_about_the_true_ones() -> None:
     assert abs(sums[0] - sums[1]) < sums[0] // 5
 
 
+@pytest.mark.long
 def test_a_prediction_measures_every_figure() -> None:
     found = predict(5, 5)
 

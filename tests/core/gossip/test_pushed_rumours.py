@@ -14,6 +14,7 @@ from ringipam.core.wire.links import Envelope, Message
 HOSTS = MANY + 4
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("cut_off", [0, 1, HOSTS - 3])
 def test_a_new_record_reaches_all_hosts_without_anti_entropy(cut_off: int) -> None:
     world = world_of(HOSTS, checked=False)

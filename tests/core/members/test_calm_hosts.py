@@ -235,6 +235,7 @@ def test_among_few_the_figures_of_a_calm_host_reach_all_at_once() -> None:
     assert not work.awake
 
 
+@pytest.mark.long
 def test_among_many_small_changes_reach_all_in_batches_also_without_a_link_to_the_collector() -> None:
     world = in_a_band(COUNT)
 

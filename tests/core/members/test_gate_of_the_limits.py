@@ -54,6 +54,7 @@ def test_a_mixed_ring_without_a_floor_grows_past_both_limits(writer: str) -> Non
         assert len(answer(world, host, ShowPlan())["plan"]["pool"]) == POOLS_MAX_BEFORE + 1
 
 
+@pytest.mark.long
 def test_a_ring_with_a_floor_is_upgraded_host_by_host() -> None:
     world = with_old_host(RANGE)
 

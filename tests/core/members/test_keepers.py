@@ -98,6 +98,7 @@ def test_two_hosts_dial_a_dead_member_and_others_take_over_from_them() -> None:
     assert peer_of(world, "h1").cluster in {peer_of(world, name).cluster for name in NAMES[1:] if name not in keepers}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("peers_of_h2", [["h1"], ["h1", "h3", "h4", "h5"]])
 def test_s25_a_founder_that_only_one_host_can_reach_forms_no_second_ring(peers_of_h2: list[str]) -> None:
     links = fully_linked(NAMES[1:]) | {"h1": ["h2"]}
@@ -120,6 +121,7 @@ def test_s25_hosts_that_have_lost_their_links_to_a_living_founder_are_not_its_ke
     assert peer_of(world, "h1").cluster == peer_of(world, last).cluster
 
 
+@pytest.mark.long
 def test_s25_hosts_that_cannot_dial_a_founder_behind_nat_are_not_its_keepers() -> None:
     inside = farthest_behind(formed(), "h1")
     world = formed(lambda name: ["h1"] if name == inside else [inside], can_dial_h1=inside)

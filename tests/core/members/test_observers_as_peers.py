@@ -37,6 +37,7 @@ def status(world: World, name: str) -> str:
     return str(asked.answer)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", ["a", "a b"])
 def test_a_ring_forms_unless_a_chain_of_peers_leads_to_a_silent_host(first: str) -> None:
     for chosen in product(*(("", name) for name in ("new", "old", "b", "new", "old", "a"))):

@@ -247,6 +247,7 @@ def test_a_live_busy_peer_that_is_removed_by_force_goes_on_serving_and_both_side
     assert not issued & held
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ranges_told_max", [pytest.param(10_000, marks=pytest.mark.slow), 100])
 def test_none_of_many_leases_of_a_live_host_that_was_removed_is_issued_by_its_new_owner(
     ranges_told_max: int, monkeypatch: pytest.MonkeyPatch

@@ -131,6 +131,7 @@ def shared(peer: str) -> SharedDocuments:
     return SharedDocuments(peer, stored, members, effects)
 
 
+@pytest.mark.long
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(0, 2), st.sampled_from("abc")), max_size=8), st.randoms())
 def test_in_whatever_order_changes_arrive_all_hosts_end_with_the_same_ones(
     steps: list[tuple[int, int, str]], rng: Random

@@ -9,6 +9,7 @@ from ringipam.api.leases import Release
 from ringipam.core.durable import Stored
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("between", ["a restart", "a loss of data"])
 @pytest.mark.parametrize("holder", ["late", "early"])
 def test_a_late_replica_brings_back_a_lease_that_was_made_after_the_clock_was_set_back(

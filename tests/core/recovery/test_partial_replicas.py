@@ -9,6 +9,7 @@ from support.worlds import copies_of, leases_on
 from ringipam.api.leases import Release
 
 
+@pytest.mark.long
 @DISKS
 @pytest.mark.parametrize("first", ["h1", "h3", "h1 h3"])
 @pytest.mark.parametrize("is_whole", [True, False])

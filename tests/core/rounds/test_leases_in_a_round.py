@@ -64,6 +64,7 @@ def test_a_removal_that_is_refused_hides_no_free_address(is_refused: bool) -> No
         lease_for(world, "h1", Allocate(f"fill-{number}", None, 40_000))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("remover", "silent", "other"), [("h2", "h1", "h4"), ("h2", "h4", "h1"), ("h1", "h1", "h4")])
 def test_a_removal_that_finds_two_holders_of_an_address_lets_nobody_issue_it(
     remover: str, silent: str, other: str

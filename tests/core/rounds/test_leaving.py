@@ -410,6 +410,7 @@ def left(world: World, name: str) -> bool:
     return host.peer is not None and host.peer.state.members.me.standing is Standing.LEFT
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("who", ["h1", "h2"])
 def test_s11_a_leave_that_a_crash_interrupts_anywhere_is_completed(who: str) -> None:

@@ -114,6 +114,7 @@ def outcomes(first, second, new_namespace):
     return diary.lines
 
 
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.needs("nft", "ip")
 @pytest.mark.feature("routes")

@@ -109,6 +109,7 @@ def install(directory: Path, daemon: Daemon, monkeypatch: pytest.MonkeyPatch) ->
     return planned.program.path
 
 
+@pytest.mark.long
 def test_fifty_containers_move_to_ringipam_and_back_without_a_restart(
     launch: Callable[..., tuple[Daemon, Client]],
     run: Run,

@@ -28,6 +28,7 @@ def apply(lab: Lab, plan: dict) -> None:
     until("both hosts have the plan", lambda: lab.hosts[1].view("plan")["plan"].keys() == plan.keys())
 
 
+@pytest.mark.long
 def test_tenants_reach_themselves_and_containers_of_no_tenant(tmp_path: Path) -> None:
     with Lab(tmp_path, 2, *RANGES) as lab, ExitStack() as closing:
         lab.launch_all()

@@ -37,6 +37,7 @@ def test_peers_need_a_fixed_port() -> None:
         Config(init="observer", kubernetes_peers=True, listen="127.0.0.1:0")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("port", "account", "said"), [("", ".", "KUBERNETES_SERVICE_PORT"), ("1", "missing", "no service account in")]
 )

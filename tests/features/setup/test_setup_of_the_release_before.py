@@ -16,6 +16,7 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 from release import LATEST, Release
 
 
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.needs("useradd")
 @pytest.mark.feature("dns", "page")

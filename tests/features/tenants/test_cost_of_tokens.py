@@ -1,8 +1,11 @@
 """Many tokens and tenants make an allocation hardly more expensive than a token file does."""
 
+import pytest
+
 from benchmarks.features.tenants import OF_FILE, OF_FILE_IN_POOL, OF_TENANT, measure
 
 
+@pytest.mark.long
 def test_an_allocation_of_a_tenant_takes_at_most_a_fifth_more_instructions():
     found = measure()
 

@@ -46,6 +46,7 @@ def test_a_voter_that_was_told_of_a_set_may_forget_it() -> None:
     assert len(result.trace) == 15, "\n".join(result.trace)
 
 
+@pytest.mark.long
 def test_two_voters_must_not_join_at_once() -> None:
     result = explore(LeaseWorld("two-join", "", ("abc", "abcde")))
 

@@ -11,6 +11,7 @@ pytestmark = [pytest.mark.root, pytest.mark.feature("routes")]
 VIRTUAL = "10.32.9.9"
 
 
+@pytest.mark.long
 def test_the_routes_follow_a_group_when_it_is_moved_and_when_its_host_fails(tmp_path: Path) -> None:
     def way(host: Host) -> str:
         return run(*host.inside, "sh", "-c", f"ip route get {VIRTUAL} || true")

@@ -185,6 +185,7 @@ def test_a_truncated_answer_has_as_many_records_as_fit_in_changing_order(answers
     assert list(plain.answer[0]) != list(again.answer[0])
 
 
+@pytest.mark.long
 def test_every_answer_to_a_damaged_query_can_be_read(answers: Answers) -> None:
     draw = random.Random(1)
     names = "web.ringipam.internal", "7.0.32.10.in-addr.arpa", "many", "example.org"

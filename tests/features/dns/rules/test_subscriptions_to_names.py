@@ -117,6 +117,7 @@ def test_among_a_hundred_hosts_only_relays_add_messages() -> None:
     assert for_the_name <= 1.6 * 99
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("serving", [1, 4, 8], ids=["one has DNS", "half", "all"])
 @pytest.mark.parametrize("lost", [1, 3, 8])
 def test_a_lost_push_is_repaired_within_a_minute(serving: int, lost: int) -> None:

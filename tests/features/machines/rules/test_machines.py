@@ -306,6 +306,7 @@ def test_s30_a_host_that_is_cut_off_names_no_new_server() -> None:
     assert not h2.peer.state.holders.machines.dhcp[h2.settings.peer]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [*range(4), 16, 18, 107, 193])
 def test_m4_no_server_offers_an_address_to_two_machines_whatever_fails(seed: int) -> None:
     run(seed)

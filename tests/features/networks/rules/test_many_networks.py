@@ -40,6 +40,7 @@ def plan_of(count: int) -> Plan:
     return read_plan({"pool": pools, "network": {name: {"subnets": [cidr]} for name, cidr in subnets.items()}})
 
 
+@pytest.mark.long
 def test_the_largest_plan_reaches_another_host_and_one_more_is_refused() -> None:
     world = ring(2)
     assert answer(world, "h1", Apply(plan_of(POOLS_MAX - 1)))["changes"]

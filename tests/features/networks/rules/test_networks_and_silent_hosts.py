@@ -65,6 +65,7 @@ def withhold_documents(world: World, host: str, monkeypatch: pytest.MonkeyPatch,
     monkeypatch.setattr(shared, "learn", learn_others)
 
 
+@pytest.mark.long
 def test_a_seed_with_partitions_crashes_and_newcomers_passes_the_checker() -> None:
     result = run(0)
 
