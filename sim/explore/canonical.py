@@ -145,7 +145,7 @@ def _way(kind: type) -> Callable[[_Walk, Any], None]:
     if issubclass(kind, dict):
         return _Walk._dict
     if issubclass(kind, set | frozenset):
-        return lambda walk, value: walk.plain.append(repr(sorted(value)))
+        return lambda walk, value: walk.plain.append(repr(sorted(map(repr, value))))
     if issubclass(kind, Enum):
         return lambda walk, value: walk.plain.append(value.name)
     if issubclass(kind, IPv4Address | IPv4Network | IPv6Address | IPv6Network):
