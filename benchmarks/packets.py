@@ -50,7 +50,7 @@ WIRING = """
 ADMIT = """
 import resource, statistics, sys
 from ringipam.features.routes.firewalls import Iptables
-from ringipam.kernel.opening import Opening
+from ringipam.kernel.filter.opening import Opening
 from ringipam.model.address import Cidr, parse_address, parse_cidr
 
 def cpu_s():

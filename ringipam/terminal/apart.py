@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from ringipam import Client
-from ringipam.kernel.nftables import own_tables
+from ringipam.kernel.filter.nftables import own_tables
 from ringipam.kernel.programs import output_of
 from ringipam.model.apart import tenants_in_plan
 from ringipam.model.names import names_text

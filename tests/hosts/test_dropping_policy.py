@@ -15,9 +15,9 @@ from lab import RINGIPAM, Lab, entering, run
 from reaching import RANGES
 from rulesets import firewalld, forward_chain, nft, owned, table, ufw
 
-from ringipam.kernel import nftables
+from ringipam.kernel.filter import nftables
+from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.namespaces import add_namespace, inside
-from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
 PLUGINS = Path("/usr/lib/cni")

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from lab import Lab, run
 
-from ringipam.kernel import firewall
+from ringipam.kernel.filter import iptables
+from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.namespaces import inside
-from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(shutil.which("iptables") is None, reason="needs iptables")]
@@ -35,7 +35,7 @@ class Rules:
         self.namespace = lab.hosts[0].namespace
         self.iptables = partial(run, *lab.hosts[0].inside, "iptables", "-w")
         self._restore = partial(run, *lab.hosts[0].inside, "iptables-restore", "--noflush")
-        self._written: firewall.Written = {}
+        self._written: iptables.Written = {}
 
     def add(self, verb: str, rules: Sequence[str], chain: str = "FORWARD", table: str = "filter") -> None:
         """Append (`-A`) or insert (`-I`) rules in this order. The chains that they call are made."""
@@ -47,7 +47,7 @@ class Rules:
 
     def look(self, chain: str = "FORWARD", table: str = "filter", devices: Sequence[str] = ("eth0",)) -> list[str]:
         """Look as a daemon does, and return the rules of a chain."""
-        inside(self.namespace, partial(firewall.admit, Opening(6783, [RANGE], [], devices), self._written))
+        inside(self.namespace, partial(iptables.admit, Opening(6783, [RANGE], [], devices), self._written))
         return [line.split(" ", 2)[2] for line in self.iptables("-t", table, "-S", chain).splitlines()[1:]]
 
 
@@ -83,7 +83,7 @@ def test_docker_28_is_passed_in_its_own_chain(rules: Rules) -> None:
     assert rules.look() == [*DOCKER, *engine, FIRST]
     assert rules.look("DOCKER") == [FIRST, drop]
 
-    inside(rules.namespace, firewall.withdraw)
+    inside(rules.namespace, iptables.withdraw)
     assert "RINGIPAM" not in rules.iptables("-S")
 
 
@@ -115,13 +115,13 @@ def test_a_look_that_finds_nothing_only_lists(
 ) -> None:
     rules.iptables("-P", "FORWARD", "DROP")
     rules.look(devices=devices)
-    started, real = [], firewall.output_of
+    started, real = [], iptables.output_of
 
     def noted(*command: str, text: str = "") -> str:
         started.append(command[0])
         return real(*command, text=text)
 
-    monkeypatch.setattr(firewall, "output_of", noted)
+    monkeypatch.setattr(iptables, "output_of", noted)
     rules.look(devices=devices)
 
     assert started == ["iptables"] * programs
@@ -135,11 +135,11 @@ def test_a_chain_that_only_nft_can_list_is_no_obstacle(rules: Rules) -> None:
 
     assert rules.look() == [FIRST, LAST]
 
-    inside(rules.namespace, firewall.withdraw)
+    inside(rules.namespace, iptables.withdraw)
     assert "RINGIPAM" not in run("ip", "netns", "exec", rules.namespace, "nft", "list", "ruleset")
 
 
-@pytest.mark.parametrize("chain", firewall.SEPARATIONS)
+@pytest.mark.parametrize("chain", iptables.SEPARATIONS)
 def test_the_chain_that_closes_dockers_internal_networks_decides_before_our_rules(rules: Rules, chain: str) -> None:
     rules.add("-A", DOCKER)
     rules.add("-A", [f"-j {chain}"], "DOCKER-FORWARD")

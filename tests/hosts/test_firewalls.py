@@ -16,8 +16,8 @@ from lab import RINGIPAM, Host, Lab, entering, run
 from reaching import PORT, RANGES, connect, lease, opened, unreached
 from rulesets import BRIDGE, docker_28, docker_29, firewalld, forward_chain, nft, owned, table
 
+from ringipam.kernel.filter.nftables import firewalld_advice
 from ringipam.kernel.namespaces import inside
-from ringipam.kernel.nftables import firewalld_advice
 from ringipam.model.address import parse_cidr
 from ringipam.model.paths import FOREIGN_ADDRESSES
 

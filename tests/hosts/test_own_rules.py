@@ -7,9 +7,9 @@ import pytest
 from lab import Host, Lab, run
 from rulesets import nft, ufw
 
-from ringipam.kernel import firewall, nftables
+from ringipam.kernel.filter import iptables, nftables
+from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.namespaces import inside
-from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("iptables", "nft")]
@@ -31,7 +31,7 @@ def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
 
 @pytest.fixture
 def host(machine: Host) -> Host:
-    if not firewall.announces_changes():
+    if not iptables.announces_changes():
         pytest.skip("needs iptables-nft")
     nft(machine, "flush ruleset")
     return machine
@@ -46,7 +46,7 @@ def restore(host: Host, *rules: str, table: str = "filter") -> None:
 
 def look(host: Host) -> list[str]:
     """Look twice as a daemon does, and return the rules that it warns of."""
-    admit = partial(inside, host.namespace, partial(firewall.admit, OPENING, {}))
+    admit = partial(inside, host.namespace, partial(iptables.admit, OPENING, {}))
     first = admit()
     assert admit() == (0, first.blocks), "the rules come to rest"
     return [block.rule for block in first.blocks]
@@ -79,7 +79,7 @@ def test_the_default_of_a_called_chain_is_overridden_but_not_its_rules(host: Hos
     assert look(host) == []
     assert chain(host, "MINE") == [CLOSE_DB, OURS, "-j DROP"]
 
-    inside(host.namespace, firewall.withdraw)
+    inside(host.namespace, iptables.withdraw)
     assert "RINGIPAM" not in run(*host.inside, "iptables", "-S")
 
 

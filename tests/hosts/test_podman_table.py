@@ -11,9 +11,9 @@ from lab import Host, Lab, run
 from reaching import RANGES
 from rulesets import NETAVARK, nft, table
 
-from ringipam.kernel import nftables
+from ringipam.kernel.filter import nftables
+from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.namespaces import inside
-from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(shutil.which("nft") is None, reason="needs nft")]

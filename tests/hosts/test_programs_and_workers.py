@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from ringipam.kernel import programs, running
-from ringipam.kernel.nftables import own_tables
-from ringipam.kernel.own_table import OwnTable
+from ringipam.kernel.filter.nftables import own_tables
+from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.programs import output_of
 from ringipam.kernel.workers import in_worker
 

@@ -11,9 +11,9 @@ from daemons import until
 from lab import Host, Lab, entering, run
 from rulesets import forward_chain, nft, table
 
-from ringipam.kernel import firewall, nftables
+from ringipam.kernel.filter import iptables, nftables
+from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.namespaces import inside
-from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_cidr
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("nft", "iptables")]
@@ -40,7 +40,7 @@ class Site:
         self.h1, h2 = lab.hosts
         self.family = family
         self.ip = nftables.PROTOCOLS[family]
-        self.iptables = partial(run, *self.h1.inside, firewall.PROGRAMS[family], "-w")
+        self.iptables = partial(run, *self.h1.inside, iptables.PROGRAMS[family], "-w")
         managed, lan, services, public = map(ip_network, PLACES[family].values())
         self.subnets = dict(zip(SUBNETS, managed.subnets(8), strict=False))
         self.subnets["visitor"] = public
@@ -51,7 +51,7 @@ class Site:
             script = f"ip address replace {self.addresses[name]}/{lan.prefixlen} dev br0 nodad"
             self._shell(namespace, f"{script}; sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1")
         # h1 must route what it sends back to the switch, although its card is in a bridge.
-        self._shell(self.h1.namespace, f"sysctl -eqw net.bridge.bridge-nf-call-{firewall.PROGRAMS[family]}=0")
+        self._shell(self.h1.namespace, f"sysctl -eqw net.bridge.bridge-nf-call-{iptables.PROGRAMS[family]}=0")
         self._shell(self.h1.namespace, "ip link add dk0 up type bridge; ip link add wan0 up type bridge")
         for name in *SUBNETS[:3], "visitor":
             self._start(name, self.h1, h2)
@@ -81,7 +81,7 @@ class Site:
         return socket.create_server(("", PORT), family=socket.AF_INET if self.family == 4 else socket.AF_INET6)
 
     def admit(self) -> None:
-        inside(self.h1.namespace, partial(firewall.admit, self._opening))
+        inside(self.h1.namespace, partial(iptables.admit, self._opening))
         assert inside(self.h1.namespace, partial(nftables.admit, self._opening)) == {}
 
     def source_seen(self, client: str, server: str, address: str, port: int = PORT, wait_s: float = OPEN_S) -> str:

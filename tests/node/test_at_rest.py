@@ -20,12 +20,12 @@ from ringipam.assembly import open_assembly
 from ringipam.features.routes.firewalls import Iptables
 from ringipam.host import open_network
 from ringipam.host.journal import RecentLines
-from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import add_address
+from ringipam.kernel.filter import iptables, nftables
+from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.links import add_veth, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.opening import Opening
 from ringipam.kernel.routes import NetworkChanges, Route, delete_route, put_route
 from ringipam.kernel.sockets import connected_addresses
 from ringipam.model.address import parse_address, parse_cidr
@@ -227,16 +227,16 @@ def test_own_routes_are_told_from_those_of_other_programs(host: str) -> None:
 @pytest.fixture
 def programs(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The programs that are run for the firewalls."""
-    if not firewall.announces_changes():
+    if not iptables.announces_changes():
         pytest.skip("needs iptables-nft")
     names: list[str] = []
-    run = firewall.output_of
+    run = iptables.output_of
 
     def noted(*command: str, text: str = "") -> str:
         names.append(command[0])
         return run(*command, text=text)
 
-    for module in firewall, nftables:
+    for module in iptables, nftables:
         monkeypatch.setattr(module, "output_of", noted)
     return names
 
@@ -251,10 +251,10 @@ def output_in(host: str, *command: str) -> str:
 
 @pytest.mark.needs("nft")
 def test_a_host_that_joins_costs_the_firewalls_one_program(host: str, programs: list[str]) -> None:
-    iptables, tables = Iptables(), nftables.KnownTables()
+    writer, tables = Iptables(), nftables.KnownTables()
 
     def look(hosts: int) -> None:
-        inside(host, partial(iptables.admit, opening(hosts)))
+        inside(host, partial(writer.admit, opening(hosts)))
         inside(host, partial(nftables.admit, opening(hosts), tables))
 
     look(1)
@@ -264,7 +264,7 @@ def test_a_host_that_joins_costs_the_firewalls_one_program(host: str, programs: 
 
     assert programs == ["iptables-restore"]
     changed = output_in(host, "iptables", "-S")
-    inside(host, partial(firewall.admit, opening(2)))
+    inside(host, partial(iptables.admit, opening(2)))
     assert "192.168.77.3" in changed
     assert changed == output_in(host, "iptables", "-S")
 
@@ -272,9 +272,9 @@ def test_a_host_that_joins_costs_the_firewalls_one_program(host: str, programs: 
 def test_a_join_writes_only_the_rules_of_that_host(
     host: str, programs: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    iptables = Iptables()
+    writer = Iptables()
     commands: list[str] = []
-    restore = firewall._restore
+    restore = iptables._restore
 
     def noted(program: str, table: str, lines: list[str]) -> None:
         commands.extend(lines)
@@ -285,10 +285,10 @@ def test_a_join_writes_only_the_rules_of_that_host(
         hosts = [parse_cidr(f"{address}/32") for address in addresses]
         wanted = Opening(6783, [RANGE], hosts, ["eth0"], [parse_cidr("10.32.0.0/24")])
         commands.clear()
-        inside(host, partial(iptables.admit, wanted))
+        inside(host, partial(writer.admit, wanted))
         return list(commands)
 
-    monkeypatch.setattr(firewall, "_restore", noted)
+    monkeypatch.setattr(iptables, "_restore", noted)
     look("192.168.77.5")
 
     assert look("192.168.77.2", "192.168.77.5") == [
@@ -307,11 +307,11 @@ def test_a_join_writes_only_the_rules_of_that_host(
 
 
 def test_a_rule_that_was_deleted_while_a_host_joined_comes_back(host: str, programs: list[str]) -> None:
-    iptables = Iptables()
-    inside(host, partial(iptables.admit, opening(1)))
+    writer = Iptables()
+    inside(host, partial(writer.admit, opening(1)))
     output_in(host, "iptables", "-F", "FORWARD")
 
-    inside(host, partial(iptables.admit, opening(2)))
+    inside(host, partial(writer.admit, opening(2)))
 
     assert "-j RINGIPAM-6783" in output_in(host, "iptables", "-S", "FORWARD")
 
@@ -322,6 +322,6 @@ def test_the_rules_are_removed_where_iptables_cannot_list_them(host: str) -> Non
     only_for_nft = "ip saddr . tcp dport { 198.51.100.9 . 22 } ct state new accept"
     output_in(host, "nft", f"add chain ip filter other; add rule ip filter other {only_for_nft}")
 
-    inside(host, firewall.withdraw)
+    inside(host, iptables.withdraw)
 
     assert "RINGIPAM" not in output_in(host, "nft", "list", "ruleset")

@@ -16,12 +16,12 @@ from ringipam.features.routes.observers import KernelNetwork
 from ringipam.features.routes.ways import own_next_hops
 from ringipam.host.announcements import RECHECK_S, Announcements
 from ringipam.host.upkeep import running
-from ringipam.kernel import firewall, nftables
 from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, preceding
+from ringipam.kernel.filter import iptables, nftables
+from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
-from ringipam.kernel.opening import Opening
 from ringipam.model.address import parse_address, parse_cidr
 
 pytestmark = pytest.mark.root
@@ -73,7 +73,7 @@ def test_daemons_on_one_host_have_firewall_rules_of_their_own(hosts: list[str]) 
         add_bridge(netlink, device)
     ranges = {6783: RANGE, 7783: parse_cidr("10.64.0.0/12")}
     for port, one in ranges.items():
-        inside(hosts[0], partial(firewall.admit, Opening(port, [one], [], [device])))
+        inside(hosts[0], partial(iptables.admit, Opening(port, [one], [], [device])))
 
     assert all(map(are_first, ranges))
     assert all(
@@ -81,9 +81,9 @@ def test_daemons_on_one_host_have_firewall_rules_of_their_own(hosts: list[str]) 
     )
     nat("-I", "POSTROUTING", "-j", "MASQUERADE")
     for port, one in ranges.items():
-        inside(hosts[0], partial(firewall.admit, Opening(port, [one], [], [device])))
+        inside(hosts[0], partial(iptables.admit, Opening(port, [one], [], [device])))
     assert all(map(are_first, ranges))
-    inside(hosts[0], firewall.withdraw)
+    inside(hosts[0], iptables.withdraw)
     assert "RINGIPAM" not in nat("-S")
 
 
@@ -185,7 +185,7 @@ def test_a_container_still_reaches_its_own_published_port(hosts: list[str], kind
     inside(host, partial(subprocess.check_call, ["sh", "-ec", script]))
 
     if kind == "iptables":
-        inside(host, partial(firewall.admit, Opening(6783, [RANGE], [], ["eth0"])))
+        inside(host, partial(iptables.admit, Opening(6783, [RANGE], [], ["eth0"])))
     else:
         assert not inside(host, partial(nftables.admit, Opening(6783, [RANGE], [], ["eth0"])))
 

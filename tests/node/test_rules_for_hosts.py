@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 import pytest
 
-from ringipam.kernel import firewall
-from ringipam.kernel.firewall import CONNECTED, ROUTED, SEPARATIONS, Chains
-from ringipam.kernel.opening import Opening
+from ringipam.kernel.filter import iptables
+from ringipam.kernel.filter.iptables import CONNECTED, ROUTED, SEPARATIONS, Chains
+from ringipam.kernel.filter.opening import Opening
 from ringipam.model.address import Cidr, parse_cidr
 
 NAME = "RINGIPAM-6783"
@@ -123,7 +123,7 @@ def test_each_packet_gets_the_same_verdict_as_with_all_hosts_in_front(table: str
         opening, addresses = drawn(chance)
         separations = SEPARATIONS[: chance.randint(0, 2)] if table == "filter" else ()
         old = hosts_first(table, opening, separations)
-        new = firewall._between_hosts(NAME, table, opening, separations)
+        new = iptables._between_hosts(NAME, table, opening, separations)
         for source, target in product(addresses, repeat=2):
             packet = Packet(source, target, chance.choice(DEVICES), chance.choice(DEVICES))
             verdict, _ = follow(new, packet)
@@ -140,7 +140,7 @@ def cluster(hosts: int) -> Opening:
 
 @pytest.mark.parametrize("table", ["filter", "raw"])
 def test_a_packet_between_containers_passes_the_same_rules_with_3_hosts_and_with_1000(table: str) -> None:
-    small, large = (firewall._between_hosts(NAME, table, cluster(hosts), SEPARATIONS[:1]) for hosts in (3, 1000))
+    small, large = (iptables._between_hosts(NAME, table, cluster(hosts), SEPARATIONS[:1]) for hosts in (3, 1000))
     source, target = (parse_cidr(f"10.32.{number}.2/32").start for number in (1, 2))
     for arriving, leaving in product(DEVICES, repeat=2):
         packet = Packet(source, target, arriving, leaving)

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from ringipam.kernel import firewall
+from ringipam.kernel.filter import iptables
 from ringipam.model.address import parse_cidr
 
 RANGES = "10.0.0.0/8", "10.48.0.0/12", "10.32.0.0/16", "192.168.5.0/28", "fd48::/64", "fd48::/112"
@@ -26,7 +26,7 @@ def holds(test: str, source: int, target: int) -> bool:
 @pytest.mark.parametrize("text", RANGES)
 def test_any_one_bit_tells_two_containers_apart_and_none_differs_from_itself(text: str) -> None:
     managed = parse_cidr(text)
-    tests = list(firewall._differences(managed))
+    tests = list(iptables._differences(managed))
     source = managed.start + Random(text).randrange(managed.size)
 
     assert not any(holds(test, source, source) for test in tests)
@@ -38,6 +38,6 @@ def test_any_one_bit_tells_two_containers_apart_and_none_differs_from_itself(tex
 
 @pytest.mark.parametrize("text", RANGES)
 def test_no_mask_begins_with_a_zero_byte_as_iptables_1_8_7_misreads_that(text: str) -> None:
-    masks = [test.rpartition("/")[2] for test in firewall._differences(parse_cidr(text))]
+    masks = [test.rpartition("/")[2] for test in iptables._differences(parse_cidr(text))]
 
     assert {ip_address(mask).packed[0] for mask in masks} == {255}

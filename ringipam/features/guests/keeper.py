@@ -13,10 +13,11 @@ from ringipam.features.guests.table import TablePlan
 from ringipam.host import Host, Routing
 from ringipam.host.addresses import addresses_of_hosts, version_of_hosts
 from ringipam.host.upkeep import Problems, next_change, running
-from ringipam.kernel import guests, nftables
+from ringipam.kernel import guests
 from ringipam.kernel.exits import InterfaceChanges, read_interfaces
-from ringipam.kernel.own_table import OwnTable
-from ringipam.kernel.rule_changes import RuleChanges
+from ringipam.kernel.filter import nftables
+from ringipam.kernel.filter.changes import RuleChanges
+from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import parse_address
 from ringipam.model.config import parse_endpoint

@@ -17,10 +17,11 @@ from ringipam.errors import NotReadyError
 from ringipam.features.guests import port_table
 from ringipam.host import Host
 from ringipam.host.upkeep import Problems, running
-from ringipam.kernel import conntrack, nftables
+from ringipam.kernel import conntrack
+from ringipam.kernel.filter import nftables
+from ringipam.kernel.filter.elements import SetTable, has_table
 from ringipam.kernel.netlink import Changes
 from ringipam.kernel.ports import Published, PublishedPorts, is_published_at
-from ringipam.kernel.set_table import SetTable, has_table
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import family_of
 from ringipam.model.config import parse_endpoint

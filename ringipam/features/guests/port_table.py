@@ -12,11 +12,11 @@ import socket
 from collections.abc import Iterable, Iterator
 
 from ringipam.features.guests.table import GUESTS
+from ringipam.kernel.filter.elements import Element
+from ringipam.kernel.filter.nftables import PROTOCOLS
+from ringipam.kernel.filter.table import members
 from ringipam.kernel.netlink import pack_address, read_address
-from ringipam.kernel.nftables import PROTOCOLS
-from ringipam.kernel.own_table import members
 from ringipam.kernel.ports import LOOPBACK, Published
-from ringipam.kernel.set_table import Element
 from ringipam.model.address import address_text, family_of
 from ringipam.model.guests import GATEWAYS
 

@@ -9,8 +9,8 @@ from contextlib import ExitStack, suppress
 
 from ringipam.features.networks.filter import Filter
 from ringipam.features.networks.subnet_sets import ShutOut, SubnetSet, element, keys_of
-from ringipam.kernel.own_table import OwnTable
-from ringipam.kernel.set_table import SetTable
+from ringipam.kernel.filter.elements import SetTable
+from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.workers import in_worker
 from ringipam.model.networks import Networks
 

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv6Address
 from typing import NamedTuple
 
-from ringipam.kernel.nftables import PROTOCOLS
-from ringipam.kernel.own_table import members
-from ringipam.kernel.set_table import Element
+from ringipam.kernel.filter.elements import Element
+from ringipam.kernel.filter.nftables import PROTOCOLS
+from ringipam.kernel.filter.table import members
 from ringipam.model.address import Cidr, Range, to_address
 from ringipam.model.networks import Networks
 

@@ -19,7 +19,8 @@ from ringipam import Client
 from ringipam.errors import DaemonUnreachableError, RequestError
 from ringipam.features.routes.checking import check
 from ringipam.features.routes.reach import Routing, Tested, check_hosts
-from ringipam.kernel import firewall, nftables, wireguard
+from ringipam.kernel import wireguard
+from ringipam.kernel.filter import iptables, nftables
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import delete_route, routes
 from ringipam.model.address import Cidr, parse_cidr
@@ -143,7 +144,7 @@ def _remove(options: Namespace) -> None:
             for route in found:
                 delete_route(netlink, route)
             had_tunnel = wireguard.withdraw(netlink)
-        had_rules = firewall.withdraw(), nftables.withdraw()
+        had_rules = iptables.withdraw(), nftables.withdraw()
     except OSError as error:
         raise RequestError(f"cannot remove routes: {error.strerror or error}") from None
     removed = list(dict.fromkeys(str(route.destination) for route in found))  # a tunnel has two for each prefix

@@ -18,10 +18,10 @@ from pathlib import Path
 import trio
 
 from ringipam.errors import RingIpamError
-from ringipam.kernel import firewall, nftables
+from ringipam.kernel.filter import iptables, nftables
+from ringipam.kernel.filter.changes import RuleChanges
 from ringipam.kernel.programs import output_of
 from ringipam.kernel.routes import may_change_routes
-from ringipam.kernel.rule_changes import RuleChanges
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import family_of
 from ringipam.model.attachment import NETWORK
@@ -81,7 +81,7 @@ class FlushedContainers:
                     changes.any()
                 with suppress(OSError, RingIpamError):
                     await self._look()
-                    if firewall.announces_changes():
+                    if iptables.announces_changes():
                         wait_s = inf
                 pause_s = max(PAUSE_S, IDLE_SHARE * (trio.current_time() - begun_s))
                 if not self._flushed:  # otherwise the end of a container counts too, which changes no rule
@@ -116,7 +116,7 @@ class FlushedContainers:
 def _with_rules(leases: Collection[Lease]) -> set[str]:
     """Return the numbers of the leases for which the standard plugins have a rule. Blocks, and raises OSError."""
     families = {family_of(lease.at) for lease in leases}
-    attachments = {family: _attachments_in(firewall.PROGRAMS[family]) for family in families}
+    attachments = {family: _attachments_in(iptables.PROGRAMS[family]) for family in families}
     addresses = _addresses_in_nftables()
     return {
         lease.lease
@@ -129,7 +129,7 @@ def _attachments_in(program: str) -> set[tuple[str, str]]:
     """Return the network and the container of each rule in iptables or ip6tables."""
     if shutil.which(program) is None:
         return set()
-    listing = program, firewall.WAIT, "-t", "nat", "-S"
+    listing = program, iptables.WAIT, "-t", "nat", "-S"
     rules = output_of(*listing, "POSTROUTING")
     if "-j CNI-HOSTPORT-MASQ" in rules:  # `portmap` has published a port since the last flush
         with suppress(OSError):

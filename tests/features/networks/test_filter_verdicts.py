@@ -16,8 +16,8 @@ from reaching import opened, unreached
 from verdict_model import RANGES, Cluster, Container, own_address
 
 from ringipam.features.networks.filter import hosts_in
+from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.namespaces import inside
-from ringipam.kernel.own_table import OwnTable
 from ringipam.model.address import number_of
 
 pytestmark = pytest.mark.long

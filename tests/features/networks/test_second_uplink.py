@@ -11,8 +11,8 @@ import pytest
 from lab import entering, run
 
 from ringipam.features.networks.filter import Filter
+from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
-from ringipam.kernel.own_table import OwnTable
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.networks import Network, Networks
 

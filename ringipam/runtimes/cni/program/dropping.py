@@ -13,8 +13,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from ringipam.errors import RequestError
-from ringipam.kernel import nftables
-from ringipam.kernel.firewall import INSTALLED, PREFIX, PROGRAMS, WAIT
+from ringipam.kernel.filter import nftables
+from ringipam.kernel.filter.iptables import INSTALLED, PREFIX, PROGRAMS, WAIT
 from ringipam.kernel.programs import output_of
 from ringipam.model.address import Cidr, parse_cidr
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ringipam.client.daemon import system_daemon
 from ringipam.kernel import advertisements
-from ringipam.kernel.firewall import PROGRAMS
+from ringipam.kernel.filter.iptables import PROGRAMS
 from ringipam.model.address import Cidr
 from ringipam.model.cni_files import CONF_DIR, CONFLIST, SUFFIXES
 from ringipam.runtimes.cni.program.conflist import TYPE, Network

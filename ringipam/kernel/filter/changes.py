@@ -11,8 +11,8 @@ import socket
 import sys
 
 from ringipam.kernel import bpf
+from ringipam.kernel.filter.nftables import NETLINK_NETFILTER, RULES
 from ringipam.kernel.netlink import Changes, ignoring
-from ringipam.kernel.nftables import NETLINK_NETFILTER, RULES
 
 OURS = 0x5249
 """The upper half of those numbers. The kernel gives other sockets a process id, or a negative number."""

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterable
 from contextlib import suppress
 
-from ringipam.kernel.nftables import MARK, own_tables
+from ringipam.kernel.filter.nftables import MARK, own_tables
 from ringipam.kernel.programs import output_of
 from ringipam.model.address import address_text, family_of
 

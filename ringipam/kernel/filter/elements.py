@@ -12,6 +12,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple, override
 
+from ringipam.kernel.filter.changes import RuleChanges, writer_of_elements
+from ringipam.kernel.filter.nftables import NETLINK_NETFILTER
+from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.netlink import (
     CREATE,
     HEADER,
@@ -22,9 +25,6 @@ from ringipam.kernel.netlink import (
     ignoring,
     nested,
 )
-from ringipam.kernel.nftables import NETLINK_NETFILTER
-from ringipam.kernel.own_table import OwnTable
-from ringipam.kernel.rule_changes import RuleChanges, writer_of_elements
 
 BEGIN, END = 0x10, 0x11
 GET_TABLE = 0xA01
