@@ -24,10 +24,10 @@ from ipaddress import ip_network
 from itertools import takewhile
 from typing import NamedTuple
 
+from ringipam.kernel.filter.blocks import Block, Walk
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import Places, Ruleset
-from ringipam.kernel.firewall_blocks import Block, Walk
-from ringipam.kernel.firewall_rules import UNREADABLE, Rule, Verdict, from_iptables
+from ringipam.kernel.filter.read import UNREADABLE, Rule, Verdict, from_iptables
 from ringipam.kernel.programs import output_of
 from ringipam.model.address import Cidr
 

@@ -25,11 +25,11 @@ from hashlib import blake2b
 from typing import NamedTuple, override
 
 from ringipam.kernel.filter import firewalld
+from ringipam.kernel.filter.blocks import Block, Walk
 from ringipam.kernel.filter.iptables import CONNECTED, HOOKS, NEIGHBOURS, ROUTED
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import HARMLESS, Places, Ruleset
-from ringipam.kernel.firewall_blocks import Block, Walk
-from ringipam.kernel.firewall_rules import UNREADABLE, Rule, from_nft
+from ringipam.kernel.filter.read import UNREADABLE, Rule, from_nft
 from ringipam.kernel.netlink import DUMP, Netlink, attributes
 from ringipam.kernel.programs import output_of
 from ringipam.kernel.verdicts import accepts

@@ -12,7 +12,7 @@ everything, and that somebody has put in front of ours, is meant for our packets
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from ringipam.kernel.firewall_rules import Rule, RulesOf, Verdict
+from ringipam.kernel.filter.read import Rule, RulesOf, Verdict
 
 HARMLESS = Verdict.NONE, Verdict.ACCEPT
 

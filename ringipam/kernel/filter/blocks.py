@@ -13,7 +13,7 @@ from typing import NamedTuple
 from ringipam.errors import RequestError
 from ringipam.kernel.addresses import LOOPBACK, addresses
 from ringipam.kernel.filter.opening import Opening
-from ringipam.kernel.firewall_rules import Condition, Field, Rule, RulesOf, Verdict
+from ringipam.kernel.filter.read import Condition, Field, Rule, RulesOf, Verdict
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import Cidr, Range, parse_span
 
