@@ -23,11 +23,6 @@ WARNING_FUNCTIONS = {
     "_expiry",
     "permission_warnings",
     "overlaps",
-    "_member_warnings",
-    "_upgrade_warnings",
-    "_suspension_warnings",
-    "_round_warnings",
-    "_lease_warnings",
 }
 """Functions that return warnings for `status`."""
 

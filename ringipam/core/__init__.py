@@ -19,6 +19,6 @@ Each room answers one question. Its `__init__.py` names the principle that it se
 
 The files beside the rooms are the frame. peer.py passes each event (events.py) to the parts (part.py), which share one
 state (state.py) and collect their effects (effects.py). durable.py and keys.py say what is stored. outbox.py holds back
-messages and answers until the changes before them are on disk. wiring.py assigns all callbacks between the parts.
+messages and answers until the changes before them are on disk. wiring.py assigns the callbacks between the parts.
 Begin with peer.py.
 """

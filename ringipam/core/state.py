@@ -6,6 +6,7 @@ data is current, and `former` knows the host's former peers.
 """
 
 from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
 
 from ringipam.core.conflicts.displaced import DisplacedLeases
 from ringipam.core.durable import Stored
@@ -31,6 +32,9 @@ from ringipam.core.unleased.addresses import UnleasedAddresses
 from ringipam.core.unleased.gateways import Gateways
 from ringipam.model.address import Range
 from ringipam.model.lease import BLOCK, Lease
+
+if TYPE_CHECKING:
+    from ringipam.core.part import Part
 
 
 class AddressNames:
@@ -67,6 +71,9 @@ class State:
         self.rng = rng
         self.effects = Effects(now)
         self.timers = Timers(settings, self.effects)
+        self.parts: list[Part] = []
+        """The parts that have hooks, in the order of their construction."""
+        self.has_all_parts = False
         self.cancellers: list[Callable[[int], None]] = []
         """Each function is called with a request whose caller has gone (core/waiting.py)."""
         self.leases = LeaseBook(stored.leases.values())
@@ -89,6 +96,11 @@ class State:
         self.gateways = Gateways(self)
         self.table = AddressTable(self, stored)
         self.passing = Passing(self.history, self.planned, self.holders)
+
+    def add_part(self, part: Part) -> None:
+        if self.has_all_parts:
+            raise RuntimeError(f"nothing would call the hooks of {type(part).__name__}: construct it with its peer")
+        self.parts.append(part)
 
     def knows_documents(self) -> bool:
         """Whether this host has compared its documents since its start, or has nobody to compare with."""

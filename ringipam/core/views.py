@@ -1,6 +1,6 @@
 """Answers `status`, `ring`, `peers` and `conflicts`, with the JSON of docs/http-reference.md."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable
 from itertools import islice
 from shlex import quote
 from typing import override
@@ -30,13 +30,13 @@ from ringipam.api.views import (
     TokenReport,
 )
 from ringipam.core.conflicts.disputes import Disputes
+from ringipam.core.conflicts.double_use import DoubleUse
 from ringipam.core.conflicts.resolutions import Resolutions
 from ringipam.core.durable import Conflict
 from ringipam.core.holders.obstacles import STARTING, Obstacles
 from ringipam.core.holders.wording import instead_of_release
-from ringipam.core.lasting.name_clashes import MachineNameClashes
 from ringipam.core.leases.allocator import Allocator
-from ringipam.core.members.election import FOUNDED_ALONE, Election
+from ringipam.core.members.election import Election
 from ringipam.core.members.links import Links
 from ringipam.core.members.unheard import unheard_ms
 from ringipam.core.part import Part, Verbs
@@ -47,24 +47,16 @@ from ringipam.core.recovery.replication import Replication
 from ringipam.core.rounds.leaving import Leaving
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
-from ringipam.core.unleased.address_reports import OWN
-from ringipam.core.unleased.addresses import Need
 from ringipam.core.wire.members import Health, Member, Standing
-from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, address_text
-from ringipam.model.counts import count_text
+from ringipam.model.address import Cidr, Range, address_text
 from ringipam.model.lease import (
     BLOCK,
     LASTING,
     MACHINE,
     Lease,
-    holder_text,
     is_device,
     is_nameless,
-    is_own_gateway,
-    lasting_class,
 )
-from ringipam.model.names import names_text
-from ringipam.model.times import SILENT_S
 
 PEER_STATES: dict[Health | Standing, PeerState] = {
     Health.ALIVE: "alive",
@@ -87,14 +79,14 @@ class Views(Part):
         leaving: Leaving,
         disputes: Disputes,
         resolutions: Resolutions,
+        double_use: DoubleUse,
         replication: Replication,
         planner: Planner,
         usage: Usage,
         defaults: Defaults,
-        features: Sequence[Part],
     ) -> None:
         super().__init__(state)
-        self._name_clashes = MachineNameClashes(state)
+        self._parts = state.parts
         self._links = links
         self._election = election
         self._allocator = allocator
@@ -102,10 +94,10 @@ class Views(Part):
         self._leaving = leaving
         self._disputes = disputes
         self._resolutions = resolutions
+        self._double_use = double_use
         self._replication = replication
         self._usage = usage
         self._defaults = defaults
-        self._features = features
         self._views: dict[type[Verb], Callable[[], Answer]] = {
             ShowRing: self.ring,
             ShowPeers: self.peers,
@@ -144,31 +136,8 @@ class Views(Part):
             copies=CopiesReport(self.settings.copies, list(map(name_of, self._replication.replica_hosts))),
             peers=self._health(),
             pending=self._allocator.describe_requests(),
-            warnings=[
-                *self._current_warnings(),
-                *self._links.refusals(alone=True).values(),
-                *self._doubts(),
-                *self.planned.warnings(),
-                *self._defaults.warnings(),
-                *(text for part in self._features for text in part.warnings()),
-            ],
+            warnings=[text for part in self._parts for text in part.warnings()],
         )
-
-    def _current_warnings(self) -> list[str]:
-        """Members that have long been silent get one warning together, and those that are gone get none."""
-        members, now = self.members, self.effects.now
-        away = (peer for peer in members.others() if not members.reachable(peer))
-        silent = [peer for peer in away if members.unreachable_s(peer, now) >= SILENT_S]
-        hidden = self._links.dialler.warnings_about(set(silent))
-        found = [text for key, text in self.effects.warnings.items() if key not in hidden]
-        # A peer whose host is back has a warning of its own.
-        names = names_text([name_of(peer) for peer in silent if not self.former.successor_of(peer)])
-        if names and not self.history.fenced:
-            found.append(
-                f"cannot reach {names} for more than a minute: `leave`, `range add` and removals wait for them. For"
-                " hosts that are off for good, see `ringipam remove-peer --dead`"
-            )
-        return found
 
     def _devices(self) -> int:
         """How many addresses were claimed here for devices."""
@@ -225,149 +194,6 @@ class Views(Part):
         if self._election.needed or self.former.rejoining:
             return "electing", self._election.explain()
         return "idle", "no ring yet; it is formed when an address is first needed, or by `ringipam prime`"
-
-    def _doubts(self) -> list[str]:
-        """Warnings about members, conflicts, and addresses that cannot be issued yet."""
-        return [
-            *self._member_warnings(),
-            *self._upgrade_warnings(),
-            *self._used_twice(),
-            *self._name_clashes.warnings(),
-            *self._suspension_warnings(),
-            *self._round_warnings(),
-            *self._lease_warnings(),
-        ]
-
-    def _member_warnings(self) -> list[str]:
-        """Warnings about a lone founder, hosts with one name, and former peers that still own addresses."""
-        members = self.members
-        found = [FOUNDED_ALONE] if self._election.only_member and not self._links.refusals(alone=False) else []
-        former = self._successors()
-        found += [
-            f"two hosts are called {name}: on one of them run `ringipam leave`, then start it with an empty data"
-            " directory and another --name"
-            for name in sorted(self.former.namesakes)
-            if sum(name_of(peer) == name for peer in (self.me, *members.others())) > 1
-        ]
-        if former:
-            # One command for all, as a removal waits for every member that it does not name.
-            peers = " ".join(former)
-            hosts = dict.fromkeys(map(name_of, former))
-            came_back = ", ".join(f"{peer} came back as {after}" for peer, after in former.items())
-            found.append(
-                f"{came_back} and may have lost leases. Check that `ringipam list` on {' and on '.join(hosts)} shows"
-                " every address in use there, with the right holder. Stop any holder whose address is not listed under"
-                " its id, or claim its address right after the removal if no other holder has it. Switch off any other"
-                f" machine called {' or '.join(hosts)}. Then free the old ranges: `ringipam remove-peer {peers} --off`"
-            )
-        found += [
-            f"{peer} is gone and still owns addresses. Check that its machine is off for good. If the machine is a"
-            " member again, check instead that `ringipam list` there shows every address in use there. Then run"
-            f" `ringipam remove-peer {peer} --off` again"
-            for peer in self.possession.ring.owners()
-            if members.gone(peer)
-        ]
-        return found
-
-    def _successors(self) -> dict[str, str]:
-        """Each silent member whose host came back without its data → the new peer of that host."""
-        return {peer: after for peer in self.members.others() if (after := self.former.successor_of(peer))}
-
-    def _upgrade_warnings(self) -> list[str]:
-        found = []
-        former = self._successors()
-        if names := ", ".join(dict.fromkeys(name_of(peer) for peer in self.members.not_upgraded if peer not in former)):
-            found.append(
-                f"this host has not heard from {names} since its own upgrade: upgrade {names} too. Until then, no host"
-                " can remove a peer, whether that host is upgraded or not"
-            )
-        if self.ranges.not_added:
-            found.append(
-                f"{self.ranges.not_added} had no ring before the upgrade, so no addresses are issued there: once all"
-                f" hosts are upgraded, run ringipam range add {self.ranges.not_added}"
-            )
-        return found
-
-    def _suspension_warnings(self) -> list[str]:
-        found = []
-        if added := self.possession.count_withheld(*ALL_ADDRESSES):
-            found.append(
-                f"this host has added or taken over {count_text(added, 'address')}, but issues none until another host"
-                " knows of the change"
-            )
-        if waiting := self.possession.suspended.size - added:
-            found.append(
-                f"a removed host has granted {count_text(waiting, 'address')}, which cannot be issued until the"
-                " removal ends. If the removal is over, remove the host again"
-            )
-        return found
-
-    def _round_warnings(self) -> list[str]:
-        """Warnings about the rounds of other coordinators whose outcome this host waits for."""
-        members = self.members
-        found = []
-        for coordinator, pledge in members.pledges.items():
-            if coordinator != self.me and not pledge.targets:
-                found.append(f"{coordinator} is adding a range: removals and other new ranges wait until that is done")
-            elif coordinator != self.me:
-                names = ", ".join(map(name_of, pledge.targets))
-                found.append(
-                    f"{coordinator} is removing {names}, and this host waits for the result. If {coordinator} is off"
-                    " for good, remove it too"
-                )
-        found += [
-            f"{name_of(coordinator)} may have removed {name_of(target)}, but {name_of(target)} has run since. Start"
-            f" {name_of(coordinator)} only where it can reach this host. If you remove {name_of(coordinator)} instead,"
-            " never start it with its data again"
-            for coordinator in members.awaited
-            for target in members.released_from(coordinator)
-            if not (members.gone(coordinator) or members.gone(target) or members.reachable(coordinator))
-        ]
-        return found
-
-    def _lease_warnings(self) -> list[str]:
-        """Warnings about addresses that are in use here, and that this host does not own or has not leased."""
-        found = []
-        if carried := len(self._disputes.carried()):
-            found.append(
-                f"this host leases {count_text(carried, 'address')} that it does not own, and is asking the owners. An"
-                " address is in doubt until its owner grants it: see `ringipam conflicts`"
-            )
-        if brought := sum(self.ranges.of(lease.at) is not None for lease in self.holders.reserved()):
-            found.append(
-                f"this ring has no lease yet for {count_text(brought, 'address')} of users, machines or devices from a"
-                " former ring. Other hosts can issue an address until it is leased"
-            )
-        return found
-
-    def _used_twice(self) -> list[str]:
-        """Warnings about addresses that may have two users."""
-        found = [
-            f"{lease.address} of {holder_text(lease)} is also an address of the group {group}: give one of them"
-            " another address"
-            for address, group in self.planned.group_at.items()
-            if self.ranges.of(address) is None
-            for lease in (
-                *self.holders.leases_within(address, address + 1),
-                *self.holders.reserved(address, address + 1),
-            )
-        ]
-        if self.possession.conflicts:
-            found.append(
-                f"{count_text(len(self.possession.conflicts), 'range is', 'ranges are')} in doubt: see"
-                " `ringipam conflicts`"
-            )
-        if own := sum(1 for _ in self._own_addresses()):
-            found.append(
-                f"{count_text(own, 'leased address is', 'leased addresses are')} also a host's own: see"
-                " `ringipam conflicts`"
-            )
-        if routers := sum(1 for _ in self.gateways.at_pool_gateways()):
-            found.append(
-                f"{count_text(routers, 'leased address is', 'leased addresses are')} also the gateway of a pool: see"
-                " `ringipam conflicts`"
-            )
-        return found
 
     def _is_default(self, cidr: Cidr) -> bool:
         """Whether an address comes from this range if the caller names no subnet."""
@@ -438,51 +264,8 @@ class Views(Part):
             )
             for conflict in sorted((*self.possession.conflicts.values(), *self._disputes.carried()))
         ]
-        shown += (conflict for part in self._features for conflict in part.conflicts())
-        shown += self._own_addresses()
-        for pool, held in self.gateways.at_pool_gateways():
-            router = f"the gateway of the pool {pool}"
-            advice = f"{held.id} has {router}: give it another address"
-            if lasting_class(held.id):
-                advice += ". If it is the router, repeat its claim"
-            if is_own_gateway(held):
-                advice += (
-                    ". If this host is the router, name the gateway in its CNI configuration and release this lease,"
-                    " or create its Docker network again (docs/operations/warnings.md)"
-                )
-            shown.append(ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=router))
-        unleased = (at for at in self.unleased.taken if self.holders.stranger(at) and not self._is_recorded(at))
-        return ConflictsReport([*shown, *map(self._stranger, unleased)])
-
-    def _is_recorded(self, address: int) -> bool:
-        """Whether the device that has answered here is in a block, or has a lasting lease from another host."""
-        if self.leases.block_over(address) is not None:
-            return True
-        lease = self.register.at(address)
-        mac = self.unleased.taken[address].answer.partition(" ")[0]
-        return lease is not None and mac in (lease.mac, lease.foreign.partition(" ")[0])
-
-    def _own_addresses(self) -> Iterator[ConflictReport]:
-        """Report this host's own addresses that are leased, and its leases whose address some host uses itself."""
-        name = self.settings.name
-        here = {held.at: (held, "itself") for held in self.holders.other_machines()}
-        here |= {held.at: (held, "as a gateway") for held in self.gateways.beside_gateways()}
-        for held, how in here.values():
-            advice = f"{name} has the address of {held.id} {how}: give one of them another address"
-            yield ConflictReport.of(Range(*held.span), [held], held.since, advice, used_by=str(Need(name, OWN)))
-        for address, need in self.unleased.needed.items():
-            lease = self.holders.beside_host(address) if need.use == OWN else None
-            if lease is not None and not self.unleased.has_got_back(address):
-                advice = f"{need.host} has the address of {holder_text(lease)} itself: give one of them another address"
-                yield ConflictReport.of(Range(address, address + 1), [lease], lease.since, advice, used_by=str(need))
-
-    def _stranger(self, address: int) -> ConflictReport:
-        since = self.effects.date(self.unleased.taken[address].since_ms)
-        advice = (
-            "something uses these addresses without a lease, so they are issued to nobody. If nothing uses an address"
-            " after all, run `ringipam conflicts resolve ADDRESS`"
-        )
-        return ConflictReport.of(Range(address, address + 1), [], since, advice, used_by=self.holders.stranger(address))
+        shown += (conflict for part in self._parts for conflict in part.conflicts())
+        return ConflictsReport([*shown, *self._double_use.reports()])
 
     def _advice(self, conflict: Conflict) -> str:
         waits_for = self._resolutions.waits_for(conflict.start, conflict.end)

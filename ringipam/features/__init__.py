@@ -35,4 +35,4 @@ def modules(kind: Literal["requests", "messages", "rules", "host", "cli"]) -> li
 
 def rules() -> list[Any]:
     """What a `Peer` is handed to run all features."""
-    return [module.parts for module in modules("rules")]
+    return [module.add_parts for module in modules("rules")]

@@ -35,6 +35,7 @@ IRRELEVANT = frozenset(
         "encodings",
         "_gap",
         "_hashes",
+        "_parts",
         "_owners",
         "_owners_at",
         "_others",
@@ -56,7 +57,7 @@ IRRELEVANT = frozenset(
         "_counted_ms",  # only for a calm host, and no host becomes calm here
         "_messages",  # which part handles what
         "_verbs",
-        "_parts",
+        "parts",
         "cancellers",
         "_order",  # of timers
         "_made",

@@ -3,6 +3,7 @@
 import os
 import random
 from collections.abc import Iterator
+from copy import copy
 from itertools import count
 
 import pytest
@@ -59,7 +60,10 @@ def news(chance: random.Random, number: int) -> Rumour:
 
 def made_anew(solo: Solo) -> dict[Cidr, str]:
     """Return prefix → host from a part that has seen no change."""
-    NextHops(solo.peer.state, solo.peer.disputes, UnusedRanges(solo.peer.state)).verbs()[FindRoutes](0, FindRoutes())
+    state = copy(solo.peer.state)  # with a list of its own, so that the peer gets no further parts
+    state.parts = []
+    state.has_all_parts = False
+    NextHops(state, solo.peer.disputes, UnusedRanges(state)).verbs()[FindRoutes](0, FindRoutes())
     solo.submit(FindRoutes())  # carries out the effects
     return {one.prefix: one.host for one in solo.structs[0].others}
 

@@ -13,6 +13,7 @@ lease, the conflict stays until an operator resolves it.
 """
 
 from collections import deque
+from collections.abc import Iterator
 from contextlib import suppress
 from itertools import chain
 from typing import NamedTuple, override
@@ -31,6 +32,7 @@ from ringipam.core.part import Part
 from ringipam.core.state import State
 from ringipam.errors import RequestError
 from ringipam.model.address import Range
+from ringipam.model.counts import count_text
 from ringipam.model.lease import KEPT_BY, Lease, is_device
 
 CHECK_MS = 1_000
@@ -78,6 +80,14 @@ class LeasesFromOtherRing(Part):
     @override
     def is_busy(self) -> bool:
         return bool(self._leases)
+
+    @override
+    def warnings(self) -> Iterator[str]:
+        if brought := sum(self.ranges.of(lease.at) is not None for lease in self.holders.reserved()):
+            yield (
+                f"this ring has no lease yet for {count_text(brought, 'address')} of users, machines or devices from a"
+                " former ring. Other hosts can issue an address until it is leased"
+            )
 
     def _check(self) -> None:
         if self.possession.complete():

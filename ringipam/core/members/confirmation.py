@@ -30,7 +30,7 @@ QUERIES_MAX = 32
 
 
 class Confirmation(Part):
-    """`Gossip` passes events to this part. Its timer `cycling` calls `cycle`."""
+    """`Gossip` passes on what probes show, and its timer `cycling` calls `cycle`."""
 
     def __init__(self, state: State, links: Links, router: Router, beats: Beats, cycling: Timer) -> None:
         super().__init__(state)

@@ -11,6 +11,7 @@ majority of at most N initial hosts must accept, with `seed=…` all hosts that 
 that is an observer has no vote. Its greeting says whether it may still get a ring from elsewhere.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import override
 
@@ -105,6 +106,11 @@ class Election(Part):
     @override
     def start(self) -> None:
         self._wake()
+
+    @override
+    def warnings(self) -> Iterator[str]:
+        if self.only_member and not self._links.refusals(alone=False):
+            yield FOUNDED_ALONE
 
     def _wake(self) -> None:
         self._advance()

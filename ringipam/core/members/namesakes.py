@@ -1,6 +1,8 @@
 """Notices that two running hosts have one name, and tells all hosts by a shared document."""
 
 from collections import Counter
+from collections.abc import Iterator
+from typing import override
 
 from ringipam.core.members.kinds import NAMESAKES
 from ringipam.core.part import Part
@@ -45,5 +47,16 @@ class Namesakes(Part):
     def forget_departed(self) -> None:
         """Withdraw the note about a shared name once one of the two hosts has left or was removed."""
         for name in self.former.namesakes:
-            if sum(name_of(peer) == name for peer in (self.me, *self.members.others())) < 2:
+            if not self._is_shared(name):
                 self.shared.change({f"{NAMESAKES}{name}": ""})
+
+    def _is_shared(self, name: str) -> bool:
+        return sum(name_of(peer) == name for peer in (self.me, *self.members.others())) > 1
+
+    @override
+    def warnings(self) -> Iterator[str]:
+        for name in filter(self._is_shared, sorted(self.former.namesakes)):
+            yield (
+                f"two hosts are called {name}: on one of them run `ringipam leave`, then start it with an empty data"
+                " directory and another --name"
+            )

@@ -59,7 +59,10 @@ class Unaware(Part):
         self._looking = self.timers.new(self._look)
         self._sweeping = self.timers.new(self._sweep, SWEEP_MS, slows=True)
         self.shared.follow(UNAWARE, self._read)
-        self.members.on_new.append(lambda peer: latecomers.add(peer, self._notes))
+        self.members.on_new.append(self._note_latecomer)
+
+    def _note_latecomer(self, peer: str) -> None:
+        self._latecomers.add(peer, self._notes)
 
     def missed_by(self, peer: str) -> Collection[str]:
         """The names of the notes that list a peer."""

@@ -59,7 +59,6 @@ class Outcomes(Part):
         """Abort the rounds that were open before the restart (safety.md S9)."""
         for epoch in [epoch for epoch, found in self._rounds.items() if not found.done]:
             self.drop(epoch)
-        self.unannounced.start()
 
     def withhold(self, epoch: int, taken: Sequence[Range]) -> None:
         """Issue nothing from a new range until another member has stored its owner, in case this disk is lost (S26)."""

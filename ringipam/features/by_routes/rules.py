@@ -26,8 +26,8 @@ ASK_MS = 1_000
 """How long the members have to say whether they have an address."""
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Records(peer.state, peer.issuer, peer.explaining)]
+def add_parts(peer: Peer, stored: Stored) -> None:
+    Records(peer.state, peer.issuer, peer.explaining)
 
 
 class Records(Part):

@@ -25,8 +25,8 @@ GATHER_MS = 2_000
 CHECK_MS = 5
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Ground(peer.state, peer.searches, peer.lasting)]
+def add_parts(peer: Peer, stored: Stored) -> None:
+    Ground(peer.state, peer.searches, peer.lasting)
 
 
 class Ground(Part):

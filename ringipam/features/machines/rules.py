@@ -56,10 +56,10 @@ CHANGE_MS = 10_000
 type AboutMachine = PutMachine | AddressMachine | AssociateMachine | RemoveMachine
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
+def add_parts(peer: Peer, stored: Stored) -> None:
     notice = Notice(peer.state, stored)
-    dhcp = peer.confirmations.rules.users[MACHINE] = Dhcp(peer.state, notice)
-    return [notice, dhcp, Machines(peer.state, peer.allocator, peer.lasting)]
+    peer.confirmations.rules.users[MACHINE] = Dhcp(peer.state, notice)
+    Machines(peer.state, peer.allocator, peer.lasting)
 
 
 class Machines(Part):

@@ -1,13 +1,13 @@
 """The parts that change the sets and lease their names."""
 
 from ringipam.core.durable import Stored
-from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.features.names.catalogue import Catalogue
 from ringipam.features.names.changes import Changes
 from ringipam.features.names.leasing import Leasing
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
+def add_parts(peer: Peer, stored: Stored) -> None:
     catalogue = Catalogue(peer.state)
-    return [Changes(peer, catalogue), Leasing(peer.state, catalogue)]
+    Changes(peer, catalogue)
+    Leasing(peer.state, catalogue)

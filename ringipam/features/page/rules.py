@@ -1,7 +1,6 @@
 """The parts that collect what the page shows. They only read, and send nothing while no page is open."""
 
 from ringipam.core.durable import Stored
-from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.features.page.atlas import Atlas
 from ringipam.features.page.chronicle import Chronicle
@@ -9,5 +8,8 @@ from ringipam.features.page.glances import Glances
 from ringipam.features.page.search import Search
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Glances(peer), Atlas(peer), Search(peer), Chronicle(peer.state)]
+def add_parts(peer: Peer, stored: Stored) -> None:
+    Glances(peer)
+    Atlas(peer)
+    Search(peer)
+    Chronicle(peer.state)

@@ -26,8 +26,9 @@ from ringipam.model.address import Cidr
 from ringipam.model.closed import DRAINING, RANGE, RETIRED
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [RangeStates(peer), SpareGateways(peer)]
+def add_parts(peer: Peer, stored: Stored) -> None:
+    RangeStates(peer)
+    SpareGateways(peer)
 
 
 class RangeStates(Part):

@@ -30,9 +30,10 @@ FOLLOWED = SWITCH, ATTEMPT, ADDED, ROUTED, *DOCUMENTS
 """The documents on which the answer depends, beside the pools and groups."""
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
+def add_parts(peer: Peer, stored: Stored) -> None:
     unused = UnusedRanges(peer.state)
-    return [NextHops(peer.state, peer.disputes, unused), TunnelSwitch(peer), unused]
+    NextHops(peer.state, peer.disputes, unused)
+    TunnelSwitch(peer)
 
 
 def route_inputs(peer: Peer) -> object:

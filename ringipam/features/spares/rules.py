@@ -61,8 +61,8 @@ RELEASE_AFTER_S = 600
 """After this time, an unused address of a pool that no longer exists is given up."""
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Spares(peer.state, peer.issuer, peer.releases)]
+def add_parts(peer: Peer, stored: Stored) -> None:
+    Spares(peer.state, peer.issuer, peer.releases)
 
 
 class Spares(Part):

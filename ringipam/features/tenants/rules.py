@@ -39,8 +39,10 @@ EVER_MAX = 50_000
 """With the revoked tokens, until they are forgotten. The rest of `MACHINES_MAX` is for the other kinds in `MANY`."""
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
-    return [Tokens(peer), CatchingUp(peer), Tenants(peer)]
+def add_parts(peer: Peer, stored: Stored) -> None:
+    Tokens(peer)
+    CatchingUp(peer)
+    Tenants(peer)
 
 
 class Tokens(Part):

@@ -2,7 +2,6 @@
 
 from ringipam.core.durable import Stored
 from ringipam.core.holders.kinds.virtual import was_introduced
-from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 from ringipam.features.virtual.addresses import VirtualAddresses
 from ringipam.features.virtual.first_start import FirstStart
@@ -17,15 +16,16 @@ from ringipam.features.virtual.voters import FirstVoters, Voters
 from ringipam.model.lease import GROUP
 
 
-def parts(peer: Peer, stored: Stored) -> list[Part]:
+def add_parts(peer: Peer, stored: Stored) -> None:
     state = peer.state
     virtual = peer.confirmations.rules.users[GROUP] = VirtualAddresses(state, is_introduced=was_introduced(stored))
+    FirstVoters(state, peer.election)
     voters = Voters(state, stored)
     supporter = Supporter(state, voters)
     groups = Groups(state, voters, supporter, virtual)
     state.passing.serves_groups = groups.serves
     state.members.is_next_for_a_group = groups.is_best_for_any
-    modes = peer.planner.groups = Modes(state, voters)
+    peer.planner.groups = Modes(state, voters)
 
     def is_next(name: str) -> bool:
         group = state.planned.plan.group.get(name)
@@ -33,16 +33,7 @@ def parts(peer: Peer, stored: Stored) -> list[Part]:
 
     first_start = FirstStart(state, peer.explaining, is_next)
     virtual.rules.has_no_holder = first_start.is_free
-    return [
-        virtual,
-        FirstVoters(state, peer.election),
-        voters,
-        supporter,
-        groups,
-        modes,
-        first_start,
-        GroupReports(state, groups, voters, virtual, first_start),
-        GroupLeases(state, peer.lasting),
-        NeighbourExchange(state),
-        PlannedGroups(state),
-    ]
+    GroupReports(state, groups, voters, virtual, first_start)
+    GroupLeases(state, peer.lasting)
+    NeighbourExchange(state)
+    PlannedGroups(state)
