@@ -35,7 +35,7 @@ from ringipam.core.wire.links import Envelope, Hello
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 
 IPRANGE = parse_cidr("10.32.0.0/12")
 TOKENS = 10_000

@@ -8,7 +8,8 @@ import pytest
 from ringipam.client.address import daemon_address
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_listed
-from ringipam.model.config import Config, load_config
+from ringipam.model.config import Config
+from ringipam.model.config_file import load_config
 from ringipam.model.lease import check_description, check_ids
 from ringipam.model.mac import check_mac
 from ringipam.model.names import host_named

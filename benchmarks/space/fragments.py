@@ -32,7 +32,7 @@ from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Envelope, Hello
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.model.address import ALL_ADDRESSES, Cidr, Range, parse_cidr, to_address
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import Lease, network
 
 RANGES = ("10.0.0.0/8", "fd00:32::/48")

@@ -12,7 +12,7 @@ from pathlib import Path
 from ringipam.cli import build_parser
 from ringipam.cli.launch import given_settings
 from ringipam.errors import RequestError
-from ringipam.model.config import load_config
+from ringipam.model.config_file import load_config
 from ringipam.node.passwords import read_passwords
 
 

@@ -9,7 +9,7 @@ from ringipam.api.leases import LeaseReport
 from ringipam.api.request import Answer, Ask, Json, Outer, Report, Request, Verb, about, served
 from ringipam.errors import NotReadyError
 from ringipam.model.address import Address, Cidr, Network, parse_range, parse_span
-from ringipam.model.config import peer_endpoint
+from ringipam.model.hostport import peer_endpoint
 from ringipam.model.plan import Plan, read_plan
 
 FORMING_MS = 15_000

@@ -8,8 +8,8 @@ from msgspec import Meta
 from ringipam.api.request import Outer
 from ringipam.errors import RequestError
 from ringipam.model.address import Address, parse_listed
-from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, check_timeout
 from ringipam.model.lease import ALSO_ON, DESCRIPTION, TICKET, VIA, check_description, check_labels
+from ringipam.model.times import TIMEOUT_S, TIMEOUT_S_MAX, check_timeout
 
 
 def own_labels(labels: object) -> dict[str, str]:

@@ -23,10 +23,10 @@ from ringipam.api.views import ShowStatus, ShowUsage
 from ringipam.errors import ForbiddenError, NotFoundError, RequestError
 from ringipam.model.address import Address, Network, address_text, parse_address, parse_cidr
 from ringipam.model.arguments import as_flag, as_number, as_text, as_text_mapping, as_texts, wrong_type
-from ringipam.model.config import OLDER_THAN_S, TIMEOUT_S, check_age
 from ringipam.model.lease import BLOCK, LASTING, check_ids
 from ringipam.model.public import Lease
 from ringipam.model.text import typed
+from ringipam.model.times import OLDER_THAN_S, TIMEOUT_S, check_age
 
 
 class _Seconds(float):

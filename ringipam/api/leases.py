@@ -12,7 +12,6 @@ from ringipam.api.overview import GROUPED, LISTED_MAX, candidates, overview
 from ringipam.api.request import Answer, Ask, Json, Outer, Report, Request, Verb, about, served
 from ringipam.errors import RequestError
 from ringipam.model.address import Address, Cidr, Network, Range, parse_interface, parse_listed, parse_subnet
-from ringipam.model.config import OLDER_THAN_S, OLDER_THAN_S_MAX, check_age
 from ringipam.model.lease import (
     CONTAINER,
     EVERY_LEASE,
@@ -27,6 +26,7 @@ from ringipam.model.lease import (
     check_new_holder,
     lasting_class,
 )
+from ringipam.model.times import OLDER_THAN_S, OLDER_THAN_S_MAX, check_age
 
 SUBNETS_MAX = 64
 

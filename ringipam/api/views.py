@@ -11,8 +11,8 @@ from ringipam.api.leases import LeaseReport
 from ringipam.api.request import Report, Request, about, served
 from ringipam.model.address import Range, address_text
 from ringipam.model.closed import Closed
-from ringipam.model.config import RouteMode
 from ringipam.model.lease import Lease
+from ringipam.model.paths import RouteMode
 from ringipam.model.times import time_text
 
 NodeState = Literal["ready", "idle", "electing", "no_space", "left", "fenced", "refusing"]

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from ringipam.api.request import as_json
 from ringipam.model.address import parse_listed
-from ringipam.model.config import default_data_dir
+from ringipam.model.locations import default_data_dir
 from ringipam.node.store.backup import back_up
 from ringipam.node.store.history import history
 from ringipam.node.store.inspection import inspect

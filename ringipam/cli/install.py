@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ringipam.model.address import parse_subnet
 from ringipam.model.cni_files import BIN_DIR, CONF_DIR
-from ringipam.model.config import default_data_dir, default_socket, socket_path
+from ringipam.model.locations import default_data_dir, default_socket, socket_path
 from ringipam.runtimes.cni.program.conflist import MTU
 from ringipam.runtimes.cni.program.installation import carry_out, plan, uninstall
 from ringipam.runtimes.cni.program.obstacles import obstacles

@@ -14,7 +14,9 @@ from typing import Any
 
 from ringipam import daemon
 from ringipam.errors import RequestError
-from ringipam.model.config import DNS_ADDRESS, SYSTEM_SOCKET, Config, load_config
+from ringipam.model.config import DNS_ADDRESS, Config
+from ringipam.model.config_file import load_config
+from ringipam.model.locations import SYSTEM_SOCKET
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     Argument,

@@ -19,7 +19,6 @@ from ringipam.cli.names import lease_of_name, leased_names, names_in_dns
 from ringipam.core.holders.release_rules import check_not_lent
 from ringipam.errors import ForbiddenError, NotFoundError, RequestError, RingIpamError
 from ringipam.model.address import address_text, parse_listed, parse_subnet
-from ringipam.model.config import OLDER_THAN_S, check_age
 from ringipam.model.lease import (
     BLOCK,
     CONTAINER,
@@ -44,7 +43,7 @@ from ringipam.model.lease import (
 )
 from ringipam.model.mac import check_mac
 from ringipam.model.text import read_argument
-from ringipam.model.times import age_text
+from ringipam.model.times import OLDER_THAN_S, age_text, check_age
 from ringipam.terminal.arguments import (
     DAEMON,
     IF_NEEDED,

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from ringipam.errors import RequestError
 from ringipam.model.arguments import as_path, wrong_type
-from ringipam.model.config import SOCKET_VARIABLE, default_socket, socket_path
+from ringipam.model.locations import SOCKET_VARIABLE, default_socket, socket_path
 from ringipam.model.text import read_text
 
 TOKEN_VARIABLE = "RINGIPAM_TOKEN_FILE"

@@ -20,7 +20,7 @@ from ringipam.client.daemon import DaemonInterface, written_out
 from ringipam.client.events import Events
 from ringipam.client.guests import Wiring
 from ringipam.errors import ArgumentTypeError
-from ringipam.model.config import TIMEOUT_S
+from ringipam.model.times import TIMEOUT_S
 
 RECEIVE_SIZE = 64 * 1024
 CONNECT_S = 10.0

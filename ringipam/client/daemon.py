@@ -35,9 +35,10 @@ from ringipam.errors import (
     error_from_code,
 )
 from ringipam.model.arguments import as_number, as_text_mapping, as_texts
-from ringipam.model.config import OLDER_THAN_S, SOCKET_VARIABLE, SYSTEM_SOCKET, TIMEOUT_S, check_timeout, default_socket
 from ringipam.model.lease import check_ids, not_listed
+from ringipam.model.locations import SOCKET_VARIABLE, SYSTEM_SOCKET, default_socket
 from ringipam.model.public import Lease
+from ringipam.model.times import OLDER_THAN_S, TIMEOUT_S, check_timeout
 
 REQUEST_SIZE_MAX = 128 * 1024
 """A longer list is sent in several requests."""

@@ -14,7 +14,7 @@ from typing import Any
 from ringipam.api.events import ShowEvents
 from ringipam.errors import DaemonUnreachableError, NotReadyError, RequestError
 from ringipam.model.arguments import as_flag, as_integer, as_number
-from ringipam.model.config import TIMEOUT_S_MAX, check_timeout
+from ringipam.model.times import TIMEOUT_S_MAX, check_timeout
 from ringipam.results import EventDict, EventsDict
 
 

@@ -11,7 +11,8 @@ from pathlib import Path
 from ringipam.core.peer import Peer
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.model.address import Cidr
-from ringipam.model.config import Config, additions
+from ringipam.model.config import Config
+from ringipam.model.config_file import additions
 from ringipam.model.text import read_bytes
 from ringipam.node import tls
 from ringipam.node.node import Node

@@ -37,7 +37,7 @@ from ringipam.kernel.netlink import (
     read_address,
 )
 from ringipam.model.address import Cidr, address_text, family_of, parse_address, parse_cidr
-from ringipam.model.config import format_endpoint, parse_endpoint
+from ringipam.model.hostport import format_endpoint, parse_endpoint
 
 PREFIX = "ringipam-"
 """Of the name of our interface. The daemon's port follows."""

@@ -78,3 +78,9 @@ def _without_objects(value: object) -> object:
     if isinstance(value, list | tuple):
         return list(map(_without_objects, value))
     return str(value) if isinstance(value, Address | Network) else value
+
+
+def check_up_to(what: str, value: float, most: float = 86_400, unit: str = " seconds") -> float:
+    if not 0 <= value <= most:
+        raise RequestError(f"{what} is 0 to {most:.0f}{unit}, not {value}")
+    return value

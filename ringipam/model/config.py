@@ -1,22 +1,15 @@
 """The configuration of a node. It is checked as a whole before anything is opened."""
 
-__lazy_modules__ = ["tomllib"]
-
 import os
 import re
 import shlex
 import socket
-import tomllib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
-from enum import Enum
 from grp import getgrnam
-from itertools import pairwise
 from pathlib import Path
-from typing import Any, Literal, get_type_hints
-
-from msgspec import ValidationError, convert
+from typing import Any
 
 from ringipam.errors import RequestError
 from ringipam.model.address import (
@@ -24,40 +17,33 @@ from ringipam.model.address import (
     Cidr,
     Network,
     Range,
-    family_of,
     parse_address,
     parse_range,
     parse_span,
     parse_subnet,
     to_address,
 )
-from ringipam.model.arguments import as_flag, as_integer, as_number, as_path, as_text, as_text_mapping, as_texts
-from ringipam.model.flags import naming_arguments, with_flags_only
+from ringipam.model.arguments import (
+    as_flag,
+    as_integer,
+    as_number,
+    as_path,
+    as_text,
+    as_text_mapping,
+    as_texts,
+    check_up_to,
+)
+from ringipam.model.flags import naming_arguments
+from ringipam.model.forming import Mode, check_ranges, parse_init
+from ringipam.model.hostport import PORT_DEFAULT, is_loopback, parse_endpoint, peer_endpoint
+from ringipam.model.locations import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET, default_data_dir, default_socket
 from ringipam.model.names import TAGS_MAX, check_name, check_tags, is_dns_name
-from ringipam.model.text import place_in_toml, probably_meant, read_text, toml_problem, typed
+from ringipam.model.paths import ROUTES, RouteMode, against_tunnels
+from ringipam.model.text import typed
 
-PORT_DEFAULT = 6783
-PORT_MAX = 65535
-RANGES_MAX = 64
 DOMAIN_MAX = 128
 DNS_UPSTREAM_MAX = 3
-SOCKET_VARIABLE = "RINGIPAM_SOCKET"
-SYSTEM_SOCKET = Path("/run/ringipam/ringipam.sock")
-SYSTEM_DATA = Path("/var/lib/ringipam")
-DATABASE = "ringipam.db"
-"""File name in the data directory."""
-TIMEOUT_S = 30.0
-"""Default timeout of a request."""
-TIMEOUT_S_MAX = 3600.0
-"""Maximum timeout of a request."""
-OLDER_THAN_S = 60.0
-"""Default minimum age of the leases that `reconcile` releases."""
-OLDER_THAN_S_MAX = 366 * 86_400.0
 COPIES_MAX = 9
-RouteMode = Literal["direct", "export", "off"]
-ROUTES: tuple[RouteMode, ...] = ("direct", "export", "off")
-DHCP_NOTE = "dhcp-hostsdir"
-"""This file of the data directory names the directory in which the daemon has last written entries for dnsmasq."""
 DHCP_OWN = "own"
 DNS_ADDRESS = "169.254.53.53"
 KUBERNETES_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -66,128 +52,6 @@ WATCHED = ("/var/run/docker.sock", "/run/podman/podman.sock")
 """The sockets of Docker and Podman. They are watched even if they do not exist yet."""
 GROUP_NUMBER_MAX = (1 << 32) - 2
 SOCKETS = ("socket", "docker_plugin", "docker_api")
-
-
-class Mode(Enum):
-    """How a ring is formed (docs/operations/form-a-ring.md)."""
-
-    LISTED = "listed"
-    """By agreement of all PEERs that the host was launched with. The default if there are any."""
-    CONSENSUS = "consensus"
-    SEED = "seed"
-    OBSERVER = "observer"
-    ALONE = "alone"
-
-
-@dataclass(frozen=True, slots=True)
-class Init:
-    mode: Mode
-    electors: int = 0
-    """For CONSENSUS: the maximum number of initial hosts."""
-    seeds: tuple[str, ...] = ()
-    """For SEED: the names of the initial hosts, sorted."""
-
-
-def parse_init(text: str | None, peers: Sequence[str]) -> Init:
-    """Parse the value of --init, or choose the default for None; raises RequestError."""
-    if text is None:
-        return Init(Mode.LISTED if peers else Mode.ALONE)
-    word, _, value = text.partition("=")
-    if word == "consensus" and re.fullmatch(r"[0-9]{1,4}", value) and 1 <= int(value) <= 1000:
-        return Init(Mode.CONSENSUS, electors=int(value))
-    if word == "seed" and value:
-        names = list(map(typed, value.split(",")))
-        for name in names:
-            check_name("a host's name", name)
-        if len(set(names)) != len(names):
-            raise RequestError(f"--init {text} contains a name twice")
-        return Init(Mode.SEED, seeds=tuple(sorted(names)))
-    if text in ("observer", "alone"):
-        return Init(Mode(text))
-    raise RequestError(f"--init takes consensus=N (1 to 1000), seed=NAME,NAME,…, observer or alone, not {text!r}")
-
-
-def against_tunnels(routes: str | None, *, insecure: bool) -> str:
-    """Return the option with which a host cannot have tunnels, and why, or ""."""
-    if insecure:
-        return "--insecure, as anybody could give the hosts a key"
-    return "--routes export, as a routing daemon carries the packets unencrypted" if routes == "export" else ""
-
-
-def check_age(seconds: float) -> float:
-    """Return a valid minimum age for `reconcile`, or raise RequestError."""
-    return _check_up_to("an age", seconds, OLDER_THAN_S_MAX)
-
-
-def _check_up_to(what: str, value: float, most: float = 86_400, unit: str = " seconds") -> float:
-    if not 0 <= value <= most:
-        raise RequestError(f"{what} is 0 to {most:.0f}{unit}, not {value}")
-    return value
-
-
-def check_timeout(seconds: float) -> float:
-    """Return a valid timeout, or raise RequestError."""
-    if not 0 < seconds <= TIMEOUT_S_MAX:
-        raise RequestError(f"a timeout is above 0 and at most {TIMEOUT_S_MAX:.0f} seconds, not {seconds}")
-    return seconds
-
-
-def parse_endpoint(text: str, port_default: int | None = PORT_DEFAULT) -> tuple[str, int]:
-    """Parse `HOST:PORT`, `HOST`, `[V6]:PORT` or an IPv6 address; raises RequestError."""
-    match = re.fullmatch(r"\[([^\]\s]+)\](?::(\d{1,5}))?|([^:\s\[\]]*):(\d{1,5})|([^\s\[\]]+)", text)
-    host = ""
-    port: str | int | None = None
-    if match:
-        host = match[1] or match[3] or match[5] or ""
-        port = match[2] or match[4] or port_default
-    if port is None or not text.isprintable() or (":" in host and not _is_ipv6(host)):
-        raise RequestError(f"not of the form HOST:PORT: {text!r}")
-    if int(port) > PORT_MAX:
-        raise RequestError(f"no such port: {text!r}")
-    return host, int(port)
-
-
-def format_endpoint(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-def peer_endpoint(text: str) -> str:
-    """Return the `HOST:PORT` of a peer, with the default port if there is none; raises RequestError."""
-    host, port = parse_endpoint(typed(text)) if isinstance(text, str) else ("", 0)
-    if not host or not port:
-        raise RequestError(f"not a peer's address, HOST or HOST:PORT: {text!r}")
-    return format_endpoint(host, port)
-
-
-def _is_ipv6(host: str) -> bool:
-    try:
-        return family_of(parse_address(host.partition("%")[0])) == 6
-    except RequestError:
-        return False
-
-
-def default_data_dir() -> Path:
-    if os.geteuid() == 0:
-        return SYSTEM_DATA
-    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "ringipam"
-
-
-def socket_path(text: str) -> Path:
-    """Return the path in `PATH` or `unix://PATH`, or raise RequestError. As in docker-py, the latter is absolute."""
-    if not text.startswith("unix://"):
-        return Path(text)
-    if not (path := text.removeprefix("unix://").lstrip("/")):
-        raise RequestError(f"{text} names no socket: write it like unix://{SYSTEM_SOCKET}")
-    return Path("/", path)
-
-
-def default_socket() -> Path:
-    """Return the default of --socket."""
-    if told := os.environ.get(SOCKET_VARIABLE):
-        return socket_path(told)
-    if os.geteuid() == 0:
-        return SYSTEM_SOCKET
-    return Path(os.environ.get("XDG_RUNTIME_DIR") or f"/tmp/ringipam-{os.geteuid()}") / "ringipam/ringipam.sock"
 
 
 def _as_fixed_path(name: str, value: object) -> Path:
@@ -205,15 +69,6 @@ def _as_one_or_more(name: str, value: object) -> tuple[str, ...]:
 def parse_ranges(value: object) -> tuple[Cidr, ...]:
     """Return the sorted ranges of `iprange`, which is one CIDR or a list of CIDRs. Raises RequestError."""
     return tuple(sorted(set(map(parse_range, _as_one_or_more("iprange", value))), key=lambda cidr: cidr.start))
-
-
-def check_ranges(ranges: Sequence[Cidr], option: str) -> None:
-    """Raise RequestError unless one ring can have all these sorted ranges. The message names `option`."""
-    if len(ranges) > RANGES_MAX:
-        raise RequestError(f"{len(ranges)} ranges were given with {option}, at most {RANGES_MAX} are allowed")
-    for lower, higher in pairwise(ranges):
-        if lower.range.end > higher.start:
-            raise RequestError(f"{option} {higher} lies inside {option} {lower}")
 
 
 def _optional(convert_to: Callable[[str, Any], object]) -> Callable[[str, Any], object]:
@@ -378,7 +233,7 @@ class Config:
         parse_init(self.init, self.peers)
         if self.on_restart not in ("trust", "verify"):
             raise RequestError(f"--on-restart takes trust or verify, not {self.on_restart!r}")
-        _check_up_to("--copies", self.copies, COPIES_MAX, "")
+        check_up_to("--copies", self.copies, COPIES_MAX, "")
         if self.log_format not in LOG_FORMATS:
             raise RequestError(f"--log-format is {' or '.join(LOG_FORMATS)}, not {self.log_format!r}")
         if self.dhcp is not None and self.dhcp != DHCP_OWN and not as_path("dhcp", self.dhcp).is_absolute():
@@ -387,8 +242,8 @@ class Config:
             raise RequestError(f"--routes is {', '.join(ROUTES[:-1])} or {ROUTES[-1]}, not {self.routes!r}")
         if self.tunnels and (why := against_tunnels(self.routes, insecure=self.insecure)):
             raise RequestError(f"--tunnels cannot be used with {why}")
-        _check_up_to("quarantine_s", self.quarantine_s)
-        _check_up_to("--reap-after", self.reap_after_s)
+        check_up_to("quarantine_s", self.quarantine_s)
+        check_up_to("--reap-after", self.reap_after_s)
 
     def _check_kubernetes(self) -> None:
         if not self.kubernetes_peers:
@@ -516,12 +371,8 @@ class Config:
 
     @property
     def dns_endpoint(self) -> tuple[str, int]:
-        with suppress(RequestError):
-            host, port = parse_endpoint(typed(self.dns_listen), 53)
-            if port:
-                address = to_address(parse_address(host))
-                if not address.is_unspecified:
-                    return str(address), port
+        if endpoint := _dns_endpoint(self.dns_listen):
+            return endpoint
         raise RequestError(f"--dns-listen is one address of this host, with or without a port, not {self.dns_listen!r}")
 
     @property
@@ -553,13 +404,19 @@ class Config:
 ARGUMENTS = frozenset(setting.name for setting in fields(Config))
 
 
-def _name_server(text: str) -> tuple[str, int]:
+def _dns_endpoint(text: str) -> tuple[str, int] | None:
     with suppress(RequestError):
         host, port = parse_endpoint(typed(text), 53)
         if port:
             address = to_address(parse_address(host))
             if not address.is_unspecified:
                 return str(address), port
+    return None
+
+
+def _name_server(text: str) -> tuple[str, int]:
+    if endpoint := _dns_endpoint(text):
+        return endpoint
     raise RequestError(f"--dns-upstream is the address of a name server, with or without a port, not {text[:80]!r}")
 
 
@@ -578,50 +435,3 @@ def _group_number(group: str) -> int:
         if number <= GROUP_NUMBER_MAX:
             return number
     raise RequestError(f"--socket-group: there is no group {group!r} on this host")
-
-
-def is_loopback(host: str) -> bool:
-    try:
-        return host == "localhost" or to_address(parse_address(host)).is_loopback
-    except RequestError:
-        return False
-
-
-def load_config(path: Path | None, options: Mapping[str, object]) -> Config:
-    """Load the configuration, or raise RequestError.
-
-    The command line takes precedence over the TOML file, and that over the files in its `additions`.
-    """
-    files = [*sorted(additions(path).glob("[!.]*.toml")), path] if path else []
-    settings = {name: value for file in files for name, value in read_settings(file).items()} | {**options}
-    try:
-        return Config(**settings)  # type: ignore[arg-type]  # the parser or msgspec has checked the types
-    except RequestError as error:
-        raise with_flags_only(error) from None
-
-
-def additions(path: Path) -> Path:
-    """Return the directory with more settings for a configuration file. So `setup` never has to edit the file."""
-    return Path(f"{path}.d")
-
-
-def read_settings(path: Path) -> dict[str, object]:
-    text = read_text(path, f"the configuration {path}")
-    try:
-        data = tomllib.loads(text)
-    except ValueError as error:
-        raise RequestError(f"cannot read the configuration {path}: {toml_problem(text, error)}") from None
-    except RecursionError:
-        raise RequestError(f"cannot read the configuration {path}: it is nested too deeply") from None
-    known = get_type_hints(Config)
-    settings: dict[str, object] = {}
-    for name, value in data.items():
-        key = name.replace("-", "_")
-        if key not in known:
-            place = place_in_toml(text, str(path), [name])
-            raise RequestError(f"{place}: unknown setting {key!r}: {probably_meant(key, known)}")
-        try:
-            settings[key] = convert(value, known[key], dec_hook=lambda kind, text: kind(text))
-        except ValidationError as error:
-            raise RequestError(f"{path}: {key}: {error}") from None
-    return settings

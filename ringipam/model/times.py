@@ -1,12 +1,34 @@
-"""Times and durations as text."""
+"""Times and durations: their limits, and their text."""
 
 from datetime import UTC, datetime
 from functools import lru_cache
+
+from ringipam.errors import RequestError
+from ringipam.model.arguments import check_up_to
 
 SILENT_S = 60
 """A member that was not heard for so long is unlikely to answer a command in time."""
 DEAD_S = 300
 """After so long, `remove-peer --dead` names it."""
+TIMEOUT_S = 30.0
+"""Default timeout of a request."""
+TIMEOUT_S_MAX = 3600.0
+"""Maximum timeout of a request."""
+OLDER_THAN_S = 60.0
+"""Default minimum age of the leases that `reconcile` releases."""
+OLDER_THAN_S_MAX = 366 * 86_400.0
+
+
+def check_timeout(seconds: float) -> float:
+    """Return a valid timeout, or raise RequestError."""
+    if not 0 < seconds <= TIMEOUT_S_MAX:
+        raise RequestError(f"a timeout is above 0 and at most {TIMEOUT_S_MAX:.0f} seconds, not {seconds}")
+    return seconds
+
+
+def check_age(seconds: float) -> float:
+    """Return a valid minimum age for `reconcile`, or raise RequestError."""
+    return check_up_to("an age", seconds, OLDER_THAN_S_MAX)
 
 
 @lru_cache(maxsize=1024)

@@ -14,7 +14,8 @@ from ringipam.kernel.links import INSIDE, Link, links
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import PROTOCOL, routes
 from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
-from ringipam.model.config import Config, parse_endpoint
+from ringipam.model.config import Config
+from ringipam.model.hostport import parse_endpoint
 from ringipam.model.lease import Lease
 from ringipam.model.plan import Pool
 from ringipam.results import PeersDict, RingDict

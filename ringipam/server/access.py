@@ -16,7 +16,8 @@ from msgspec import json
 from msgspec.structs import replace
 
 from ringipam.errors import ForbiddenError, NotReadyError, RequestError
-from ringipam.model.config import Config, is_loopback, parse_endpoint
+from ringipam.model.config import Config
+from ringipam.model.hostport import is_loopback, parse_endpoint
 from ringipam.node import tls
 from ringipam.server.api import refuse_path
 from ringipam.server.callers import STRANGER, TRUSTED, Caller, Hooks

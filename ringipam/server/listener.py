@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ringipam.errors import RingIpamError, StoreError
 from ringipam.forks import hide_from_children
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 
 BACKLOG = 256
 

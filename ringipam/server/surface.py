@@ -6,7 +6,7 @@ from pathlib import Path
 
 import trio
 
-from ringipam.model.config import is_loopback, parse_endpoint
+from ringipam.model.hostport import is_loopback, parse_endpoint
 from ringipam.server.access import Access, guarded
 from ringipam.server.api import Api
 from ringipam.server.callers import Hooks

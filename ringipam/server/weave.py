@@ -10,7 +10,6 @@ from ringipam.api.request import Permission, as_json
 from ringipam.errors import NotFoundError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.log import get_logger
 from ringipam.model.address import Cidr, address_text, parse_address, parse_interface, parse_subnet
-from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX
 from ringipam.model.lease import (
     ANONYMOUS,
     BLOCK,
@@ -23,6 +22,7 @@ from ringipam.model.lease import (
     check_new_holder,
 )
 from ringipam.model.preference import passed_over
+from ringipam.model.times import TIMEOUT_S, TIMEOUT_S_MAX
 from ringipam.server.http import TEXT, Response
 from ringipam.server.questions import default_subnets, leases_of, status_of
 from ringipam.server.routes import Arguments, Asker, Respond, Route

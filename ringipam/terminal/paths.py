@@ -18,7 +18,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.pings import answering
 from ringipam.kernel.routes import way_to
 from ringipam.model.address import family_of, parse_address, parse_cidr
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 from ringipam.model.paths import BLOCKED, FOREIGN_ADDRESSES, NO_PART
 from ringipam.terminal.progress import waits_for
 

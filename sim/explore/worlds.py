@@ -7,7 +7,7 @@ from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.api.request import Verb
 from ringipam.core.settings import Settings
 from ringipam.model.address import Cidr, parse_cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 
 NEVER_MS = 1_000_000_000
 """A time longer than any path through a world."""

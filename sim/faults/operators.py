@@ -6,7 +6,7 @@ from ringipam.api.cluster import Forget
 from ringipam.api.leases import Allocate
 from ringipam.core.wire.rounds import RoundOver
 from ringipam.model.address import parse_cidr
-from ringipam.model.config import Mode, parse_init
+from ringipam.model.forming import Mode, parse_init
 from sim.assembly import World
 from sim.faults.departures import STAY, sends
 from sim.faults.fault import A, B, Fault, Kind, crash_for, cut_for, ring_everywhere

@@ -9,9 +9,11 @@ from pathlib import Path
 from ringipam import features
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr
-from ringipam.model.config import check_ranges, check_timeout, parse_ranges
+from ringipam.model.config import parse_ranges
+from ringipam.model.forming import check_ranges
 from ringipam.model.plan import Plan, read_plan
 from ringipam.model.text import typed
+from ringipam.model.times import check_timeout
 from sim.play.deployment import Deployment, Event, Kind, Load, rates_of
 from sim.play.pools import NO_POOL, check_quotes, is_by_host, parse_pools, pool_names, read_networks
 from sim.play.roster import HOSTS_MAX, TOO_MANY, Roster

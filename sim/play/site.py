@@ -12,9 +12,10 @@ from ringipam.core.peer import Peer
 from ringipam.errors import DaemonUnreachableError, NotReadyError, RequestError, RingIpamError
 from ringipam.features.networks.requests import CreateNetwork
 from ringipam.model.address import Cidr, Range
-from ringipam.model.config import TIMEOUT_S, TIMEOUT_S_MAX, Init, Mode
+from ringipam.model.forming import Init, Mode
 from ringipam.model.networks import TAG
 from ringipam.model.plan import Plan
+from ringipam.model.times import TIMEOUT_S, TIMEOUT_S_MAX
 from sim.checkers import Violation
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.ownership.possession import NoAddressPossessedTwice

@@ -11,7 +11,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import AWAKE_MS, Settings
 from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
-from ringipam.model.config import Init, parse_init
+from ringipam.model.forming import Init, parse_init
 from ringipam.model.lease import Lease
 from sim.world.doubts import Doubts
 from sim.world.host import Host, Trap

@@ -22,7 +22,7 @@ from ringipam.api.leases import Allocate
 from ringipam.cli import main
 from ringipam.errors import NoSpaceError
 from ringipam.model.address import parse_cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.node.identity import OLDER_RING_MS
 from sim.assembly import World
 

@@ -18,7 +18,7 @@ from running import Run
 
 from ringipam import Client, Config, DaemonUnreachableError, RingIpamError
 from ringipam.cli.launch import likely_slips
-from ringipam.model.config import load_config
+from ringipam.model.config_file import load_config
 
 pytestmark = pytest.mark.long
 

@@ -12,7 +12,7 @@ from process import ALONE, Daemon
 import ringipam
 from ringipam import ArgumentTypeError, AsyncClient, Client, RequestError, RingIpamError, UnauthorizedError
 from ringipam.cli import main
-from ringipam.model.config import default_socket
+from ringipam.model.locations import default_socket
 from ringipam.runtimes.cni.program import installation
 
 TOKEN = "a-token-that-does-all"

@@ -28,7 +28,15 @@ COVERED = {
     "peer": ("ringipam/core/*",),
     "http": ("ringipam/server/*",),
     "cni": ("ringipam/runtimes/cni/*",),
-    "config": ("ringipam/model/config.py", "ringipam/model/address.py", "ringipam/cli/*"),
+    "config": (
+        "ringipam/model/config*.py",
+        "ringipam/model/hostport.py",
+        "ringipam/model/forming.py",
+        "ringipam/model/locations.py",
+        "ringipam/model/times.py",
+        "ringipam/model/address.py",
+        "ringipam/cli/*",
+    ),
 }
 """The targets that are guided by coverage, and the code that each should cover."""
 SERVED = {"served": "test_served.py", "launch": "test_launched.py"}

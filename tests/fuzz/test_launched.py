@@ -19,7 +19,8 @@ from hypothesis import strategies as st
 from node import rows
 
 from ringipam.cli import main
-from ringipam.model.config import DATABASE, Config
+from ringipam.model.config import Config
+from ringipam.model.locations import DATABASE
 
 EXAMPLES = int(os.environ.get("FUZZ_EXAMPLES", "0"))
 RANGE = "10.32.0.0/24"

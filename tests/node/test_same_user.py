@@ -16,7 +16,7 @@ from ringipam.core.wire.codec import frame
 from ringipam.core.wire.links import Hello
 from ringipam.kernel.sockets import Owner, owner_of
 from ringipam.model.address import parse_cidr
-from ringipam.model.config import format_endpoint
+from ringipam.model.hostport import format_endpoint
 from ringipam.node.ratelimit import RateLimitedLog
 from ringipam.node.transport import Transport, bound_to, open_listeners
 

@@ -15,7 +15,8 @@ from ringipam.core.wire.gossip import Offer
 from ringipam.core.wire.links import Envelope, Hello, Refused
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_cidr
-from ringipam.model.config import Config, format_endpoint
+from ringipam.model.config import Config
+from ringipam.model.hostport import format_endpoint
 from ringipam.node import link as link_module
 from ringipam.node import pending as pending_module
 from ringipam.node import tls, transport

@@ -14,7 +14,7 @@ from manifest import CHART, COMMAND, MANIFEST, VALUES, current, template
 
 from packages.tools import VERSION
 from ringipam.cli import build_parser
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("helm"), pytest.mark.feature("nodes")]
 

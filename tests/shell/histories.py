@@ -27,7 +27,7 @@ from ringipam.core.wire.links import Hello
 from ringipam.errors import NoSpaceError
 from ringipam.features import modules
 from ringipam.model.address import Cidr, address_text, parse_cidr
-from ringipam.model.config import format_endpoint
+from ringipam.model.hostport import format_endpoint
 from ringipam.node import link
 from ringipam.node.identity import OLDER_RING_MS
 

@@ -21,7 +21,7 @@ from ringipam.core.durable import Stored
 from ringipam.core.rng import Rng
 from ringipam.errors import RingIpamError
 from ringipam.model.address import Cidr, address_text, parse_cidr
-from ringipam.model.config import format_endpoint
+from ringipam.model.hostport import format_endpoint
 from ringipam.node.identity import OLDER_RING_MS
 from sim.assembly import World as SimulatedWorld
 

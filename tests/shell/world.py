@@ -30,7 +30,8 @@ from ringipam.core.settings import Settings
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.space import Grant
 from ringipam.errors import PeerError, RingIpamError, StoreError
-from ringipam.model.config import Config, format_endpoint
+from ringipam.model.config import Config
+from ringipam.model.hostport import format_endpoint
 from ringipam.node import node as node_module
 from ringipam.node.environment import Environment
 from ringipam.node.node import Node, open_node

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from ringipam.model.address import Cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import Lease
 from sim.assembly import World
 from support.worlds import SOON_MS

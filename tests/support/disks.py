@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ringipam.core.durable import Stored
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from sim.assembly import World
 from support.worlds import SOON_MS
 

@@ -4,7 +4,7 @@ import pytest
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.core.durable import Stored
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import Lease
 from sim.assembly import World
 from support.holders import allocate_all

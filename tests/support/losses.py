@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from sim.assembly import World
 from support.late_replicas import lose
 

@@ -32,7 +32,7 @@ from ringipam.core.wire.links import Envelope, Hello, Position
 from ringipam.core.wire.members import Ack, Ping
 from ringipam.core.wire.space import Grant, SpaceRequest
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import Lease
 from support.verbs import Answering, Errors, accepted
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from ringipam.api.request import Answer, Verb
 from ringipam.api.views import ShowStatus
 from ringipam.errors import RingIpamError
-from ringipam.model.config import Init, Mode
+from ringipam.model.forming import Init, Mode
 
 if TYPE_CHECKING:  # the fuzzer uses `Solo` without the simulator
     from sim.assembly import World

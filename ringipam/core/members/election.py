@@ -35,8 +35,8 @@ from ringipam.core.wire.election import (
 from ringipam.core.wire.limits import COUNTER_MAX
 from ringipam.core.wire.members import Introduce
 from ringipam.model.address import Cidr
-from ringipam.model.config import Mode
 from ringipam.model.counts import count_text
+from ringipam.model.forming import Mode
 from ringipam.model.names import may_mean
 
 NO_BALLOT = Ballot(round=0, proposer="")

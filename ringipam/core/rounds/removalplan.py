@@ -13,8 +13,8 @@ from ringipam.core.state import State
 from ringipam.core.wire.members import Standing
 from ringipam.errors import FencedError, NotReadyError, RequestError
 from ringipam.model.address import Cidr
-from ringipam.model.config import RANGES_MAX
 from ringipam.model.counts import count_text
+from ringipam.model.forming import RANGES_MAX
 
 
 class RemovalPlans(Part):

@@ -40,9 +40,12 @@ from ringipam.kernel.links import index_of
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import Cidr, address_text, block_length, enclosing, family_of, parse_cidr, parse_interface
 from ringipam.model.closed import open_ranges
-from ringipam.model.config import DNS_ADDRESS, SYSTEM_DATA, TIMEOUT_S, Config, parse_endpoint
+from ringipam.model.config import DNS_ADDRESS, Config
 from ringipam.model.docker import DEFAULT_BRIDGE
+from ringipam.model.hostport import parse_endpoint
 from ringipam.model.lease import BLOCK, RETURNED_BY, Lease, with_helpers
+from ringipam.model.locations import SYSTEM_DATA
+from ringipam.model.times import TIMEOUT_S
 from ringipam.node.store.files import replace_file, reporting
 from ringipam.node.store.inspection import inspect
 from ringipam.results import NamesDict

@@ -20,9 +20,9 @@ from ringipam.features.dns.sockets import close_kept, listening
 from ringipam.host import Host, Resolver
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.model.address import parse_address, to_address
-from ringipam.model.config import format_endpoint
 from ringipam.model.docker import NONE
 from ringipam.model.endpoint import Endpoint
+from ringipam.model.hostport import format_endpoint
 from ringipam.node.watches import Watch
 
 RETRY_S = 1.0

@@ -9,7 +9,7 @@ from typing import NamedTuple, override
 
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_address, to_address
-from ringipam.model.config import format_endpoint
+from ringipam.model.hostport import format_endpoint
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 RESOLVED = Path("/run/systemd/resolve/resolv.conf")

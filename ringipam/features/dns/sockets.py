@@ -10,7 +10,7 @@ from ringipam.forks import hide_from_children
 from ringipam.host.sdnotify import keep_sockets, take_sockets
 from ringipam.kernel.addresses import IP_FREEBIND, AddressTable, put_on_loopback
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.model.config import format_endpoint
+from ringipam.model.hostport import format_endpoint
 
 ADDED = parse_cidr("169.254.0.0/16").range
 """The daemon puts such an address on `lo` by itself. It stays there, so that clients fail at once while it is down."""

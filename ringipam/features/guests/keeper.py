@@ -20,7 +20,7 @@ from ringipam.kernel.filter.changes import RuleChanges
 from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import parse_address
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 
 PAUSE_S, RETRY_S = 0.1, 5.0
 """The least time between two looks at the table, and the time after a failure."""

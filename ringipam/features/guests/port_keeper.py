@@ -24,7 +24,7 @@ from ringipam.kernel.netlink import Changes
 from ringipam.kernel.ports import Published, PublishedPorts, is_published_at
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import family_of
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 
 PAUSE_S, RETRY_S = 0.02, 5.0
 """The least time between two looks of the loop, and the time after a failure."""

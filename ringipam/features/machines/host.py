@@ -25,8 +25,9 @@ from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.links import is_running, link_name
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_address, to_address
-from ringipam.model.config import DHCP_NOTE, DHCP_OWN
+from ringipam.model.config import DHCP_OWN
 from ringipam.model.lease import network as network_of
+from ringipam.model.locations import DHCP_NOTE
 from ringipam.model.plan import DHCP_LEASE_S, Pool
 
 RETRY_S = 1.0

@@ -19,7 +19,7 @@ from msgspec import DecodeError, Struct, field, json
 
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_address
-from ringipam.model.config import format_endpoint, parse_endpoint, peer_endpoint
+from ringipam.model.hostport import format_endpoint, parse_endpoint, peer_endpoint
 
 TIMEOUT_S = 10.0
 BODY_SIZE_MAX = 64 << 20

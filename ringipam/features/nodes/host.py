@@ -14,7 +14,7 @@ from ringipam.features.nodes.requests import AreNodesWanted, DeclareNode, DialNo
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.workers import in_worker
-from ringipam.model.config import format_endpoint, parse_endpoint
+from ringipam.model.hostport import format_endpoint, parse_endpoint
 
 Step = Callable[[], Awaitable[float]]
 """Does some work, and returns the seconds until it is due again."""

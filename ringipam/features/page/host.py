@@ -15,7 +15,8 @@ from ringipam.errors import RingIpamError
 from ringipam.features.page.requests import NameRelease, PageReport, ShowPage
 from ringipam.host import Host
 from ringipam.host.journal import Line
-from ringipam.model.config import Config, is_loopback, parse_endpoint
+from ringipam.model.config import Config
+from ringipam.model.hostport import is_loopback, parse_endpoint
 from ringipam.model.times import time_text
 from ringipam.server.http import Response
 from ringipam.server.routes import Arguments, Asker, Route

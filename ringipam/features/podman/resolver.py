@@ -13,7 +13,7 @@ from ringipam.errors import RingIpamError
 from ringipam.features import FEATURES
 from ringipam.features.podman.networks import Network
 from ringipam.features.podman.program import podman
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 
 
 class Resolver(NamedTuple):

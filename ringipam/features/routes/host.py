@@ -36,7 +36,7 @@ from ringipam.host.strangers import RESOLV_CONF
 from ringipam.host.upkeep import Problems, running
 from ringipam.kernel.routes import NetworkChanges
 from ringipam.model.address import Cidr
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 from ringipam.node.clock import next_round_s
 
 PAUSE_S = 0.5

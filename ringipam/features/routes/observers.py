@@ -35,7 +35,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import ELSEWHERE, PROTOCOL, NetworkChanges, Notices, Way, mtu_towards, way_to
 from ringipam.kernel.sockets import connection_counts
 from ringipam.model.address import Cidr, parse_address
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 from ringipam.server.routes import Asker
 
 RESOLVE_S = 10.0

@@ -11,8 +11,8 @@ from ringipam.api.fields import Timeout
 from ringipam.api.request import Answer, Ask, Outer, Report, Request, about, served
 from ringipam.core.wire.members import Tunnel
 from ringipam.model.address import Cidr, Range
-from ringipam.model.config import RouteMode
 from ringipam.model.networks import Networks
+from ringipam.model.paths import RouteMode
 
 type TunnelEnd = Tunnel
 """For the fields of classes, which would load the wire's codec. Every command imports this file, and none needs it."""

@@ -33,10 +33,9 @@ from ringipam.features.routes.requests import (
     TellTunnel,
     TunnelState,
 )
-from ringipam.model.config import against_tunnels
 from ringipam.model.lease import is_tunnel_address
 from ringipam.model.names import names_text
-from ringipam.model.paths import ADVERTISE
+from ringipam.model.paths import ADVERTISE, against_tunnels
 
 KIND = "tunnels/"
 SWITCH, ATTEMPT = f"{KIND}state", f"{KIND}attempt"

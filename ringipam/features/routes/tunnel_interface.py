@@ -20,7 +20,9 @@ from ringipam.kernel.links import bring_up, link_named, remove_link
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import BACKSTOP, delete_route, routes
 from ringipam.model.address import Cidr
-from ringipam.model.config import Config, against_tunnels, parse_endpoint
+from ringipam.model.config import Config
+from ringipam.model.hostport import parse_endpoint
+from ringipam.model.paths import against_tunnels
 
 
 class TunnelInterface:

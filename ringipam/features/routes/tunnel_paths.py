@@ -15,7 +15,7 @@ from ringipam.features.routes.ways import Ways, literal
 from ringipam.kernel.routes import ELSEWHERE
 from ringipam.kernel.wireguard import Endpoint
 from ringipam.model.address import enclosing, family_of, parse_cidr
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 from ringipam.model.paths import mtu_inside
 
 ETHERNET_MTU = 1_500

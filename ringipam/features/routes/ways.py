@@ -13,7 +13,7 @@ from ringipam.errors import RequestError
 from ringipam.kernel.addresses import Interface
 from ringipam.kernel.routes import Way
 from ringipam.model.address import Cidr, enclosing, family_of, parse_address, parse_cidr
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 
 LINK_LOCAL = parse_cidr("fe80::/10").range
 

@@ -16,7 +16,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.pings import Outcome, Ping, icmp_packet, ping_all
 from ringipam.kernel.routes import way_to
 from ringipam.model.address import address_text, family_of
-from ringipam.model.config import PORT_DEFAULT, parse_endpoint
+from ringipam.model.hostport import PORT_DEFAULT, parse_endpoint
 from ringipam.terminal.paths import addresses_of
 
 SIZES = (9_000, 1_500, 1_480, 1_450, 1_420, 1_400, 1_380, 1_340, 1_280, 576)

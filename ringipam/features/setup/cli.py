@@ -10,8 +10,10 @@ from ringipam.errors import RequestError
 from ringipam.features.setup.installing import set_up
 from ringipam.features.setup.removing import uninstall
 from ringipam.model.address import parse_range
-from ringipam.model.config import PORT_DEFAULT, SYSTEM_DATA, check_timeout, parse_endpoint, peer_endpoint
+from ringipam.model.hostport import PORT_DEFAULT, parse_endpoint, peer_endpoint
+from ringipam.model.locations import SYSTEM_DATA
 from ringipam.model.names import check_name
+from ringipam.model.times import check_timeout
 from ringipam.terminal.arguments import JSON, TIMEOUT, YES, Commands, add_command, argument, checked, flag
 
 WAIT_S = 60.0

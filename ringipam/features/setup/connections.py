@@ -26,8 +26,11 @@ from ringipam.kernel.addresses import IP_FREEBIND, LOOPBACK, delete_address
 from ringipam.kernel.netlink import Netlink
 from ringipam.model.address import parse_address
 from ringipam.model.cni_files import CONF_DIR, CONFLIST, SUFFIXES
-from ringipam.model.config import DNS_ADDRESS, SYSTEM_SOCKET, Config, additions, peer_endpoint, read_settings
+from ringipam.model.config import DNS_ADDRESS, Config
+from ringipam.model.config_file import additions, read_settings
+from ringipam.model.hostport import peer_endpoint
 from ringipam.model.lease import CONTAINER, Lease
+from ringipam.model.locations import SYSTEM_SOCKET
 from ringipam.terminal.programs import find_program
 from ringipam.terminal.unit import program
 

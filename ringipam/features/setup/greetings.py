@@ -11,7 +11,7 @@ from typing import NamedTuple
 from ringipam.core.wire.codec import HEADER_BYTES, decode, frame, frame_length
 from ringipam.core.wire.links import Hello, Message, Refused
 from ringipam.errors import PeerError, RequestError
-from ringipam.model.config import PORT_DEFAULT, parse_endpoint
+from ringipam.model.hostport import PORT_DEFAULT, parse_endpoint
 from ringipam.node.link import TLS_RECORDS
 from ringipam.node.tls import Contexts, explain
 from ringipam.node.transport import SEGMENT_MAX

@@ -28,17 +28,11 @@ from ringipam.features.setup.roles import Role, listed
 from ringipam.features.setup.survey import Survey
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr, parse_range
-from ringipam.model.config import (
-    DATABASE,
-    SYSTEM_DATA,
-    SYSTEM_SOCKET,
-    Config,
-    format_endpoint,
-    load_config,
-    parse_endpoint,
-    peer_endpoint,
-)
+from ringipam.model.config import Config
+from ringipam.model.config_file import load_config
+from ringipam.model.hostport import format_endpoint, parse_endpoint, peer_endpoint
 from ringipam.model.lease import SETUP, Lease, with_helpers
+from ringipam.model.locations import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.model.text import read_bytes, typed
 from ringipam.node.store.files import replace_file
 from ringipam.node.store.inspection import inspect

@@ -30,8 +30,8 @@ from ringipam.kernel.addresses import SPARE, present_addresses
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, address_text, parse_cidr
-from ringipam.model.config import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.model.lease import CONTAINER, GROUP, SETUP, Lease, is_tunnel_address, with_helpers
+from ringipam.model.locations import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.model.peers import GONE
 from ringipam.node.store.inspection import inspect
 from ringipam.terminal.arguments import require_yes

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step
-from ringipam.model.config import SYSTEM_DATA, SYSTEM_SOCKET
+from ringipam.model.locations import SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.node.store.directory import LOCK
 from ringipam.node.store.files import replace_file
 from ringipam.terminal.programs import find_program

@@ -13,7 +13,8 @@ from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.greetings import Answer
 from ringipam.features.setup.roles import Role, listed
 from ringipam.model.address import Cidr, parse_range
-from ringipam.model.config import Config, load_config
+from ringipam.model.config import Config
+from ringipam.model.config_file import load_config
 from ringipam.node import tls
 from ringipam.node.identity import OLDER_RING_MS
 from ringipam.terminal.paths import addresses_of

@@ -8,7 +8,7 @@ from ringipam.core.durable import Stored
 from ringipam.errors import RingIpamError
 from ringipam.features.setup import service
 from ringipam.features.setup.connections import BRIDGE_COPY
-from ringipam.model.config import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
+from ringipam.model.locations import DATABASE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.model.peers import GONE
 from ringipam.node.store.directory import LOCK
 

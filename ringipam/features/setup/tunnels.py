@@ -18,7 +18,7 @@ from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import Record, Step
 from ringipam.kernel import wireguard
 from ringipam.kernel.routes import may_change_routes
-from ringipam.model.config import PORT_DEFAULT
+from ringipam.model.hostport import PORT_DEFAULT
 from ringipam.terminal.programs import find_program
 
 TUN = "/dev/net/tun"

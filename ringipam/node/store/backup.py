@@ -8,7 +8,7 @@ from glob import iglob
 from pathlib import Path
 
 from ringipam.errors import StoreError
-from ringipam.model.config import DATABASE
+from ringipam.model.locations import DATABASE
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import LOG, refuse_foreign_log, sign_of

@@ -10,7 +10,7 @@ from shutil import disk_usage
 
 from ringipam.errors import StoreError
 from ringipam.forks import hidden_descriptor
-from ringipam.model.config import DATABASE
+from ringipam.model.locations import DATABASE
 from ringipam.node.store.files import replace_file, reporting, sync_directory
 
 LOG = f"{DATABASE}-wal"

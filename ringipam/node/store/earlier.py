@@ -25,8 +25,9 @@ from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.members import Standing
 from ringipam.errors import StoreError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_subnet
-from ringipam.model.config import DATABASE, Config
+from ringipam.model.config import Config
 from ringipam.model.lease import ROLE, SHARED_GATEWAY, Lease, is_own_gateway
+from ringipam.model.locations import DATABASE
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import Directory, new_peer_advice

@@ -9,7 +9,7 @@ from ringipam.api.views import HistoryReport, TransferReport
 from ringipam.core.durable import Recorded
 from ringipam.errors import StoreError
 from ringipam.model.address import address_text
-from ringipam.model.config import DATABASE
+from ringipam.model.locations import DATABASE
 from ringipam.node.store import schema
 from ringipam.node.store.connection import opened
 from ringipam.node.store.tables import read_recorded, row_sum

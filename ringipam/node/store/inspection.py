@@ -12,7 +12,7 @@ from msgspec import Struct, field
 
 from ringipam.core.durable import Recorded, Stored
 from ringipam.errors import StoreError
-from ringipam.model.config import DATABASE
+from ringipam.model.locations import DATABASE
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import LOG, Directory, refuse_foreign_log

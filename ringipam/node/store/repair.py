@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 from ringipam.core import keys
 from ringipam.core.durable import Change
-from ringipam.model.config import DATABASE
 from ringipam.model.counts import count_text
 from ringipam.model.lease import GROUP, Lease, as_claimed
+from ringipam.model.locations import DATABASE
 from ringipam.node.store import schema
 from ringipam.node.store.connection import ERRORS, opened, pragma
 from ringipam.node.store.directory import IF_ALONE, LOG, MARKER, Directory

@@ -9,8 +9,9 @@ import trio
 
 from ringipam.errors import StoreError
 from ringipam.log import get_logger
-from ringipam.model.config import SYSTEM_SOCKET, Config
+from ringipam.model.config import Config
 from ringipam.model.docker import DockerNetwork
+from ringipam.model.locations import SYSTEM_SOCKET
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import Driver
 from ringipam.runtimes.docker.parents import DockerParents

@@ -25,7 +25,7 @@ from ringipam.features.virtual.messages import SUPPORT_MS, VOTERS, Beat, GiveUp,
 from ringipam.features.virtual.requests import KeepGroups
 from ringipam.features.virtual.support import Supporter
 from ringipam.features.virtual.voters import NO_VOTE, Voters
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.plan import Group
 from sim.explore.canonical import digest
 from sim.explore.chance import Chance

@@ -19,7 +19,7 @@ from ringipam.core.wire.space import Denied, Dispute
 from ringipam.errors import RequestError
 from ringipam.model.address import parse_cidr
 from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import ANONYMOUS, VIA, Lease
 from sim.assembly import World
 

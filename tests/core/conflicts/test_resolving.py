@@ -20,7 +20,7 @@ from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import InUseError, NotFoundError, RequestError, RequestTimeoutError
 from ringipam.model.address import Cidr, address_text, parse_cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from sim.assembly import World
 
 pytestmark = pytest.mark.long

@@ -25,7 +25,7 @@ from ringipam.core.wire.leases import CopyLeases, StoreLasting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.machines.requests import AddressMachine, AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import parse_cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.plan import Plan, Pool
 
 pytestmark = pytest.mark.long

@@ -16,7 +16,7 @@ from ringipam.api.views import ShowConflicts, ShowStatus
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine, ShowMachines
 from ringipam.model.address import parse_address, parse_cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import RENAMED, Lease
 from ringipam.model.plan import Group, Plan, Pool
 from sim.assembly import World

@@ -12,7 +12,7 @@ from ringipam.api.cluster import Connect, Leave, Prime, Rejoin, RemovePeers, Res
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, Release
 from ringipam.api.request import Verb
 from ringipam.errors import NoSpaceError, NotReadyError, RequestError
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from sim.assembly import World
 
 pytestmark = pytest.mark.long

@@ -12,7 +12,7 @@ from ringipam.core.events import Dial, Effect, Event
 from ringipam.core.gossip.roster import POSITIONS
 from ringipam.core.members.keepers import KEEPERS
 from ringipam.core.peer import Peer
-from ringipam.model.config import Init, Mode
+from ringipam.model.forming import Init, Mode
 from sim.assembly import World
 from sim.checkers import Checker
 from sim.world.host import Host

@@ -14,7 +14,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Release
 from ringipam.api.request import Verb
 from ringipam.errors import RequestError, RequestTimeoutError
 from ringipam.model.address import address_text, parse_cidr
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import Lease
 from sim.assembly import World
 

@@ -15,7 +15,7 @@ from ringipam.core.wire.gossip import Members, Ranges, Rumour
 from ringipam.core.wire.leases import FindReplicas
 from ringipam.core.wire.members import Health, Member
 from ringipam.errors import RequestTimeoutError
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from sim.assembly import World
 
 

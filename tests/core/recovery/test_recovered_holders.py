@@ -19,7 +19,7 @@ from ringipam.errors import NotReadyError, RequestTimeoutError
 from ringipam.features.by_routes.requests import RecordLease
 from ringipam.model.address import parse_address, parse_cidr, to_address
 from ringipam.model.attachment import BOOT
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import TICKET, VIA, Lease
 from sim.assembly import World
 

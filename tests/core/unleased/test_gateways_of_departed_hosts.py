@@ -15,7 +15,7 @@ from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, R
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestError, RequestTimeoutError
 from ringipam.model.address import Range, parse_address
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import ROLE, STATIC, VIA, gateway_id
 from ringipam.model.plan import Group
 from sim.assembly import World

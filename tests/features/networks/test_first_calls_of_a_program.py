@@ -11,7 +11,7 @@ from support.verbs import answer_or_refusal
 from ringipam import Config, InUseError, Lease, NotReadyError, RequestError, StoreError, open_host, open_node
 from ringipam.api import cluster
 from ringipam.model.address import parse_range
-from ringipam.model.config import load_config
+from ringipam.model.config_file import load_config
 from sim.assembly import World
 
 RANGE = "10.32.0.0/16"

@@ -10,7 +10,7 @@ import pytest
 from tenant_daemons import ALONE, SHARED, Daemon, Served, secret_file
 
 from ringipam import Config, RequestError
-from ringipam.model.config import load_config
+from ringipam.model.config_file import load_config
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 

@@ -13,7 +13,7 @@ from msgspec import ValidationError, convert
 
 from ringipam.errors import RequestError
 from ringipam.features.virtual.checks import Commands, Health, HookRunner, ask
-from ringipam.model.config import load_config
+from ringipam.model.config_file import load_config
 from ringipam.model.health import Check, Event, Hooks
 
 LONG_S = 20.0

@@ -14,7 +14,7 @@ from ringipam.kernel.links import link_name, mtu_of
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import ELSEWHERE, mtu_towards
 from ringipam.model.address import Cidr, parse_address, parse_cidr, parse_subnet, to_address
-from ringipam.model.config import parse_endpoint
+from ringipam.model.hostport import parse_endpoint
 from ringipam.runtimes.cni.program.conflist import BRIDGE, MTU
 
 # The limits of a veth.

@@ -21,7 +21,7 @@ from ringipam.core.wire.leases import CopyLeases
 from ringipam.errors import InUseError, NotReadyError, RequestError
 from ringipam.features.spares.requests import KeepSpares, UseSpare
 from ringipam.features.spares.rules import RECOVERY_MS
-from ringipam.model.config import parse_init
+from ringipam.model.forming import parse_init
 from ringipam.model.lease import ACTIVE, SERVED_BY, STANDBY, STATE, Lease, spare_id
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
