@@ -8,7 +8,6 @@ from functools import partial
 import trio
 
 from ringipam.api.moves import AnswerQuestion, ListCallers, Question, TakeQuestions
-from ringipam.core.peer import Peer
 from ringipam.errors import RingIpamError
 from ringipam.host.upkeep import answer_to, going_on, running
 from ringipam.kernel import guests
@@ -54,17 +53,11 @@ def _has_link(lease: Lease) -> bool:
 async def _disconnect_at_leave(node: Node) -> None:
     """Remove the links of users and machines when this host begins to leave. Nobody asks it once it has left."""
     leases: list[Lease] = []
-
-    def read(peer: Peer) -> bool:
-        if peer.moves.is_leaving:
-            leases.extend(peer.moves.placed_here())
-        return True
-
     watch = node.watch(lambda peer: peer.moves.is_leaving)
     while not leases:
         await watch.wait()
         watch.take()
-        node.may_hold(read)
+        leases = node.read(lambda peer: list(peer.moves.placed_here()) if peer.moves.is_leaving else []) or []
     if may_change_routes():
         await _disconnect_for_good(node, leases)
 

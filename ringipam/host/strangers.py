@@ -25,6 +25,7 @@ from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.routes import PROTOCOL, foreign_routes, routes
 from ringipam.kernel.shortage import unless_short
 from ringipam.model.address import Cidr, enclosing, parse_address, to_address
+from ringipam.node.watches import Watch
 from ringipam.server.routes import Asker
 
 ROUTES_S = 60.0
@@ -85,10 +86,10 @@ class Surroundings:
         self._kept: frozenset[int] = frozenset()
         self._told: frozenset[int] = frozenset()
         """The addresses that the core knows as this host's own."""
-        self._asking = trio.CancelScope()
+        self._news = Watch()
         self._has_new = False
         """The host has got an address since the core was last told."""
-        self._telling = trio.CancelScope()
+        self._new_addresses = Watch()
         self._proxies: dict[tuple[int, Cidr, str], bool] = {}
         """Interface, network and MAC address → whether that card answers for every address."""
         self._checked_s: dict[tuple[int, Cidr, str], float] = {}
@@ -109,12 +110,12 @@ class Surroundings:
         return [*self._announcements.warnings(), *deaf, *proxies]
 
     def look_again(self) -> None:
-        self._asking.cancel()
+        self._news.wake()
 
     def has_looked(self, since_s: float) -> bool:
         """Whether the interfaces were read for the core since this time. If not, that is done soon."""
         if self._looked_s < since_s:
-            self._asking.cancel()
+            self._news.wake()
         return self._looked_s >= since_s
 
     async def search_on(self, name: str, parents: frozenset[tuple[Cidr, str]]) -> None:
@@ -132,7 +133,7 @@ class Surroundings:
         """Count these addresses as the host's own: something here uses them without a lease, on no interface of it."""
         if self._kept != (kept := frozenset(addresses)):
             self._kept = kept
-            self._asking.cancel()
+            self._news.wake()
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look around until cancelled. Reports when the core knows of the surroundings."""
@@ -145,7 +146,7 @@ class Surroundings:
             while True:
                 await trio.lowlevel.wait_readable(changes.fileno())
                 changes.any()
-                self._asking.cancel()
+                self._news.wake()
                 await trio.sleep(REPEAT_S)  # a host may start many containers
 
     async def _notice_addresses(self) -> None:
@@ -157,8 +158,8 @@ class Surroundings:
                 new = {present.interface.address for present in found or () if not present.tag} - self._told
                 if found is None or any(map(_is_global, new)):
                     self._has_new = True
-                    self._asking.cancel()
-                    self._telling.cancel()
+                    self._news.wake()
+                    self._new_addresses.wake()
 
     async def _look_around(self, task_status: trio.TaskStatus[None]) -> None:
         while True:
@@ -181,7 +182,8 @@ class Surroundings:
         """Tell the core of new addresses during a search, and that this goes on. They may come faster than it ends."""
         long_s = trio.current_time() + ALIVE_S
         while True:
-            with trio.move_on_after(ALIVE_S) as self._telling:
+            self._new_addresses.take()
+            with self._new_addresses.until_changed(trio.current_time() + ALIVE_S):
                 if self._has_new or trio.current_time() >= long_s:
                     with going_on():
                         await self._asker.ask(replace(self._question(near, {}), is_searching=True))
@@ -219,7 +221,8 @@ class Surroundings:
         """Tell the core what is known, and return the addresses to search for."""
         answers, self._answers = self._answers, {}
         verb = self._question(near, answers)
-        with trio.move_on_at(self._routes_s) as self._asking:
+        self._news.take()
+        with self._news.until_changed(self._routes_s):
             answer = await answer_to(self._asker, verb)
             self._named = answer.named
             return tuple(answer.search)
@@ -319,7 +322,7 @@ class Surroundings:
     def _claimed(self, device: int, address: int, mac: str) -> None:
         """Somebody else has an address that was free."""
         self._answers[address] = self._answer(device, mac)
-        self._asking.cancel()
+        self._news.wake()
 
     async def _check_proxies(self, device: int, network: Cidr) -> None:
         """Believe a card again that has stopped to answer for all. A few lost answers do not show that."""

@@ -212,9 +212,12 @@ TICKETS = parse_cidr("fd72:6970::/32")
 
 def prefixes_of(span: Range) -> list[Cidr]:
     """Return the fewest CIDRs that cover exactly a range of one family."""
-    found, (start, end) = [], span
+    found = []
+    start, end = span
     while start < end:
-        size = min(start & -start or end, 1 << (end - start).bit_length() - 1)
+        alignment = (start & -start) or end  # the lowest bit that is set; 0 is aligned to any size
+        largest_that_fits = 1 << ((end - start).bit_length() - 1)
+        size = min(alignment, largest_that_fits)
         found.append(Cidr(start, (32 if family_of(start) == 4 else 128) - size.bit_length() + 1))
         start += size
     return found

@@ -14,6 +14,7 @@ import trio
 
 from ringipam.kernel.inotify import Inotify
 from ringipam.node.clock import SLOW_S, next_round_s
+from ringipam.node.watches import Watch
 
 POLL_S = 2.0
 PAUSE_S = 0.25
@@ -51,7 +52,7 @@ class FileChanges:
     def __init__(self, open_inotify: Callable[[], Inotify] = Inotify) -> None:
         self._open_inotify = open_inotify
         self._watched: list[_Watched] = []
-        self._waiting = trio.CancelScope()
+        self._new_paths = Watch()
 
     @contextmanager
     def watching(
@@ -60,7 +61,7 @@ class FileChanges:
         """During the block, call `on_change` when a path leads to another file or, `with_content`, that is written."""
         watched = _Watched(paths, on_change, with_content)
         self._watched.append(watched)
-        self._waiting.cancel()
+        self._new_paths.wake()
         try:
             yield
         finally:
@@ -89,10 +90,10 @@ class FileChanges:
     async def _follow(self, inotify: Inotify) -> None:
         while True:
             period_s = SLOW_S if self._renew(inotify) else POLL_S
-            self._waiting = trio.CancelScope(deadline=next_round_s(period_s))
+            self._new_paths.take()
             self._compare()
             pause_until_s = trio.current_time() + PAUSE_S
-            with self._waiting:
+            with self._new_paths.until_changed(next_round_s(period_s)):
                 await trio.lowlevel.wait_readable(inotify)
             await trio.sleep_until(pause_until_s)
 

@@ -155,7 +155,7 @@ async def test_completions_of_a_node_leave_out_what_only_a_daemon_needs(tmp_path
         names = set(dir(node))
 
     assert {"allocate", "release", "listening", "networks"} <= names
-    assert not names & {"run", "watch", "may_hold"}
+    assert not names & {"run", "watch", "may_hold", "read"}
 
 
 def test_a_tilde_means_the_home_directory_unless_an_earlier_release_has_made_that_path(tmp_path, monkeypatch):

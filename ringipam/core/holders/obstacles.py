@@ -1,7 +1,7 @@
 """Explains why this host cannot issue an address: for `status`, and for the errors of requests."""
 
 from collections.abc import Sequence
-from typing import cast
+from typing import NamedTuple
 
 from ringipam.core.holders.earlier_boot import of_earlier_boot
 from ringipam.core.members.election import Election
@@ -13,7 +13,6 @@ from ringipam.core.wire.space import Denial
 from ringipam.model.address import Range
 
 LEAVING = "this host is leaving the ring: allocate on another"
-HAS_FREE = "has some free"
 STARTING = "waiting for the hosts that own the addresses, which have just started"
 OWNERS_MAX = 4
 """How many owners an error names, unless only one more would be left."""
@@ -28,6 +27,21 @@ REFUSALS = {
     Denial.RESTING: "none free until addresses have rested: 30 s, or 10 min after `machine remove`",
     Denial.FENCED: "is fenced, or grants nothing to this host",
 }
+
+
+class Owner(NamedTuple):
+    host: str
+    owned: int
+    obstacle: Denial | str | None
+    """Why it gives nothing, in words if no denial says it. None if it has free addresses."""
+
+    @property
+    def is_full(self) -> bool:
+        return self.obstacle is Denial.NO_SPACE
+
+    @property
+    def state(self) -> str:
+        return REFUSALS[self.obstacle] if isinstance(self.obstacle, Denial) else self.obstacle or "has some free"
 
 
 class Obstacles:
@@ -62,12 +76,12 @@ class Obstacles:
             allowed = difference(pieces, self._state.leases.unavailable(source))
             if self._state.table.space.pick_from(allowed) is not None:
                 return ""
-            holders = self.owners(issuable, None)
-            if any(holder["state"] == HAS_FREE for holder in holders):
+            owners = self.owners(issuable, None)
+            if any(owner.obstacle is None for owner in owners):
                 return ""
             if self._all_owners_learn(issuable):
                 return STARTING
-            text = self.why_full([issuable], holders) or "its owners are not known yet"
+            text = self.why_full([issuable], owners) or "its owners are not known yet"
             reasons.append(f"no free address in {source.subnet}: {text}")
         return "; ".join(reasons) or "the ranges are not known yet"
 
@@ -91,27 +105,27 @@ class Obstacles:
         subnet, ranges = self._state.settings.subnet, self._state.ranges
         return f"--subnet {subnet} does not lie inside {ranges}: restart this daemon without it"
 
-    def owners(self, wanted: Range, waiter: Waiter | None) -> list[dict[str, object]]:
+    def owners(self, wanted: Range, waiter: Waiter | None) -> list[Owner]:
         """The owners of a range, with how much each owns and why it gives nothing."""
+        shares = self._state.possession.ring.owners(*wanted).items()
+        title = self._state.members.title
+        return [Owner(title(peer), owned, self._of_owner(peer, wanted, waiter)) for peer, owned in shares]
+
+    def _of_owner(self, peer: str, wanted: Range, waiter: Waiter | None) -> Denial | str | None:
         members = self._state.members
-        holders: list[dict[str, object]] = []
-        for peer, owned in self._state.possession.ring.owners(*wanted).items():
-            if peer == self._state.me:
-                state = self._own_refusal(wanted)
-            elif not members.reachable(peer):
-                state = f"unreachable for {members.unreachable_s(peer, self._state.effects.now)} s"
-            elif waiter is None:
-                state = self._expected_answer(peer, wanted)
-            else:
-                state = REFUSALS[waiter.refused[peer].reason] if peer in waiter.refused else "has not answered"
-            holders.append({"host": members.title(peer), "owned": owned, "state": state})
-        return holders
+        if peer == self._state.me:
+            return self._own_refusal(wanted)
+        if not members.reachable(peer):
+            return f"unreachable for {members.unreachable_s(peer, self._state.effects.now)} s"
+        if waiter is None:
+            return self._expected_answer(peer, wanted)
+        return waiter.refused[peer].reason if peer in waiter.refused else "has not answered"
 
-    def why_full(self, wanted: Sequence[Range], holders: list[dict[str, object]]) -> str:
+    def why_full(self, wanted: Sequence[Range], owners: list[Owner]) -> str:
         """Why no address is free. The owners come last, as CNI cuts a long message."""
-        return "; ".join(filter(None, (of_earlier_boot(self._state, wanted), holders_text(holders))))
+        return "; ".join(filter(None, (of_earlier_boot(self._state, wanted), owners_text(owners))))
 
-    def _own_refusal(self, wanted: Range) -> str:
+    def _own_refusal(self, wanted: Range) -> Denial | str:
         possession = self._state.possession
         if possession.count_withheld(*wanted):
             return "waits until another host knows the new range or the takeover"
@@ -120,11 +134,11 @@ class Obstacles:
         if possession.in_conflict.first(*wanted) is not None:
             return "some are in doubt: see `ringipam conflicts`"
         if self._state.table.space.has_strict_rest(*wanted):
-            return REFUSALS[Denial.RESTING]
+            return Denial.RESTING
         has_strangers = sum(piece.size for piece in self._state.table.without_strangers([wanted])) < wanted.size
-        return STRANGERS if has_strangers and self._state.table.space.count_free(*wanted) else REFUSALS[Denial.NO_SPACE]
+        return STRANGERS if has_strangers and self._state.table.space.count_free(*wanted) else Denial.NO_SPACE
 
-    def _expected_answer(self, peer: str, wanted: Range) -> str:
+    def _expected_answer(self, peer: str, wanted: Range) -> Denial | None:
         """What a reachable owner would answer, judging by its last refusal and the free space that it reported."""
         refusal = self._searches.refusals.get((peer, wanted))
         if refusal is Denial.NO_WITNESS and self._state.me in self._state.possession.ring.owners():
@@ -133,25 +147,27 @@ class Obstacles:
         # A report covers the whole range, not a part of it. A refused prefetch does not mean that nothing is free.
         is_part_only = within is None or not wanted.covers(within.issuable)
         if refusal is not None and (is_part_only or refusal in TEMPORARY):
-            return REFUSALS[refusal]
+            return refusal
         member = self._state.members.get(peer)
         free = member.free_in(within) if member is not None else 0
         if free and member is not None and self._state.pools.all and within is not None:
             free = sum(area.free for area in member.usage if area.cidr == within)  # the rest belongs to pools
-        return HAS_FREE if free else REFUSALS[Denial.NO_SPACE]
+        return None if free else Denial.NO_SPACE
 
 
-def holders_text(holders: list[dict[str, object]]) -> str:
+def owner_details(owners: list[Owner]) -> list[dict[str, object]]:
+    return [{"host": owner.host, "owned": owner.owned, "state": owner.state} for owner in owners]
+
+
+def owners_text(owners: list[Owner]) -> str:
     """Of many owners, name those that may have free addresses, the largest first. The error's details have all."""
-    full = REFUSALS[Denial.NO_SPACE]
-    if len(holders) > OWNERS_MAX + 1:
-        holders = sorted(holders, key=lambda holder: (holder["state"] == full, -cast("int", holder["owned"])))
-        named, others = holders[:OWNERS_MAX], holders[OWNERS_MAX:]
-        owned = sum(cast("int", holder["owned"]) for holder in others)
-        text = f"{holders_text(named)}, and {len(others)} more hosts own {owned}"
-        full_count = sum(holder["state"] == full for holder in others)
-        if not full_count:
-            return text
-        state = full if full_count == len(others) else f"{full} on {full_count} of them"
-        return f"{text} ({state})"
-    return ", ".join(f"{holder['host']} owns {holder['owned']} ({holder['state']})" for holder in holders)
+    if len(owners) <= OWNERS_MAX + 1:
+        return ", ".join(f"{owner.host} owns {owner.owned} ({owner.state})" for owner in owners)
+    owners = sorted(owners, key=lambda owner: (owner.is_full, -owner.owned))
+    named, others = owners[:OWNERS_MAX], owners[OWNERS_MAX:]
+    text = f"{owners_text(named)}, and {len(others)} more hosts own {sum(owner.owned for owner in others)}"
+    full = [owner for owner in others if owner.is_full]
+    if not full:
+        return text
+    on_some = "" if len(full) == len(others) else f" on {len(full)} of them"
+    return f"{text} ({full[0].state}{on_some})"

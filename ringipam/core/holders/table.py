@@ -40,6 +40,7 @@ from ringipam.core.holders.strict_rests import StrictRests
 from ringipam.core.ownership.possession import EPOCH_JUMP_MAX
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.ring.quarantine import Resting
+from ringipam.core.ring.rounding import round_up
 from ringipam.core.ring.space import Space
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.leases import Registration, StoreLasting
@@ -151,7 +152,7 @@ class AddressTable:
         if not named:
             return None
         pieces = difference(merged(sorted((*self.space.free.within(*within), *named))), merged(sorted(taken)))
-        blocks = ((_round_up(start, size), end) for start, end in pieces)
+        blocks = ((round_up(start, size), end) for start, end in pieces)
         return next((start for start, end in blocks if start + size <= end), None)
 
     def must_search(self, start: int, end: int) -> bool:
@@ -482,10 +483,6 @@ class AddressTable:
             self.free(address, address + 1)
         else:  # the address may have arrived before the removal of its machine (S38)
             self._rest_offered([Range(address, address + 1)])
-
-
-def _round_up(address: int, size: int) -> int:
-    return (address + size - 1) // size * size
 
 
 def _stands_for(lasting: Lease, own: Lease) -> bool:

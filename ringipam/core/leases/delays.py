@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from ringipam.api.leases import Allocate, AllocateBlock
 from ringipam.api.views import PendingReport
-from ringipam.core.holders.obstacles import Obstacles
+from ringipam.core.holders.obstacles import Obstacles, owner_details
 from ringipam.core.holders.silence import about_absent_owner
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.leases.finding.common import class_of
@@ -76,12 +76,12 @@ class Delays(Part):
             why = self._obstacles.why_full([waiter.key.wanted], holders)
             text = f"no free address in {item.wanted_text()} within {seconds}: {why}"
         else:
-            owners = (f"{holder['host']} owns it ({holder['state']})" for holder in holders)
+            owners = (f"{holder.host} owns it ({holder.state})" for holder in holders)
             owner = ", ".join(owners) or "its owner is not known yet"
             text = f"{to_address(item.verb.address)} could not be claimed within {seconds}: {owner}"
             if step := about_absent_owner(self, self.possession.ring.at(item.verb.address).owner):
                 text += f". {step}"
-        return RequestTimeoutError(text, holders=holders)
+        return RequestTimeoutError(text, holders=owner_details(holders))
 
     def describe(self, item: Item) -> PendingReport:
         """What an item waits for, as `status` shows it."""

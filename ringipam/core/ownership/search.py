@@ -274,7 +274,7 @@ class Searches(Part):
         if exact:
             self.possession.note_asked(search.key.wanted)
         is_claim = exact and end - start == 1
-        is_unaware = is_claim and not self.unleased.hosts_with(start)
+        knows_no_host_there = is_claim and not self.unleased.hosts_with(start)
         lasting = self.register.at(start) if is_claim else None
         adopted = lasting.lease if lasting and lasting.adopted_from else ""
         any_block = block > 0
@@ -283,7 +283,7 @@ class Searches(Part):
 
         def request(number: int) -> SpaceRequest:
             known = range_fingerprint(self.possession.ring, search.key.wanted, number)
-            added = is_named, is_unaware, adopted, knows_no_pool, any_block
+            added = is_named, knows_no_host_there, adopted, knows_no_pool, any_block
             return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known, *added)
 
         search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))

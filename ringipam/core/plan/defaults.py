@@ -40,8 +40,7 @@ class Defaults(Part):
         self.note_changes()
 
     def _show(self, request: int, verb: ShowPreferred) -> None:
-        has_plan = self.shared.compared or (self.possession.complete() and not self.members.others())
-        is_settled = has_plan or len(self.ranges.all) < 2 or self.effects.now >= self._settled_ms
+        is_settled = self.knows_documents() or len(self.ranges.all) < 2 or self.effects.now >= self._settled_ms
         closed = self.pools.closed
         ranges = tuple(cidr for cidr in self.ranges.preferred if cidr not in closed)
         answer = Preferred(self.subnets(), ranges or self.ranges.preferred, is_settled, tuple(closed), self.ranges.all)

@@ -41,7 +41,7 @@ class SpaceRequest(Body):
     """The range's fingerprint in the sender's ring, salted with `number`. A refusal omits segments if it matches."""
     is_named: Added[bool] = False
     """A user has named this block, which may be in use already. The donor grants it, however little space remains."""
-    is_unaware: Added[bool] = False
+    knows_no_host_there: Added[bool] = False
     """For a claim: the sender knows of no host that has the address as its own (safety.md S37)."""
     adopted: Added[LeaseId] = ""
     """For a claim: the number of the adopted lease that the sender has stored for the address (safety.md S46)."""

@@ -40,12 +40,12 @@ class Observer:
 
     def plan(self) -> TablePlan:
         """While the disk fails, the last plan stays. Raises OSError if there is none."""
-        self._host.node.may_hold(self._update)
+        self._host.node.read(self._update)
         if self._plan is None:
             raise OSError("its disk fails")
         return self._plan
 
-    def _update(self, peer: Peer) -> bool:
+    def _update(self, peer: Peer) -> None:
         host = self._host
         routing = host.routing or Routing()
         inputs = peer.state, version_of_hosts(peer), host.node.ranges, routing, self._bridges, self._forwarding.cards
@@ -61,7 +61,6 @@ class Observer:
                 cards=self._forwarding.cards,
                 is_alone=not peer.state.members.others(),
             )
-        return True
 
     async def look_at_bridges(self) -> bool:
         """Returns whether the bridges without a way to other machines have changed."""

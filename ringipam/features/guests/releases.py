@@ -18,7 +18,6 @@ from ringipam.api.cluster import Leave, Rejoin
 from ringipam.api.guest import AdmitGuest
 from ringipam.api.leases import Leases, Reconcile, Release
 from ringipam.api.request import Answer, Verb
-from ringipam.core.peer import Peer
 from ringipam.errors import NotReadyError
 from ringipam.features.guests.link_names import LinkNames, find_link
 from ringipam.features.guests.wirings import Wirings
@@ -59,15 +58,8 @@ class GuestsAsker:
 
     def _registered(self, numbers: Collection[str]) -> list[Lease]:
         """Also returns released leases, as the last run may have been killed before it removed their links."""
-        found: list[Lease] = []
-
-        def read(peer: Peer) -> bool:
-            changes = peer.state.register.changes.values()
-            found.extend(change.lease for change in changes if change.lease.number in numbers)
-            return True
-
-        self._node.may_hold(read)
-        return found
+        changes = self._node.read(lambda peer: peer.state.register.changes.values()) or ()
+        return [change.lease for change in changes if change.lease.number in numbers]
 
     async def begin_admission(self, request: AdmitGuest) -> None:
         """Wait for the releases of these holders. Those that begin later wait for the caller."""
@@ -115,14 +107,7 @@ class GuestsAsker:
             await watch.wait()
 
     def _ended_lasting_leases(self) -> list[Lease]:
-        ended: list[Lease] = []
-
-        def read(peer: Peer) -> bool:
-            ended.extend(lease for lease in self._lasting.values() if peer.moves.has_ended(lease))
-            return True
-
-        self._node.may_hold(read)
-        return ended
+        return self._node.read(lambda peer: list(filter(peer.moves.has_ended, self._lasting.values()))) or []
 
     def ask(self, verb: Verb) -> Coroutine[Any, Any, Answer]:
         """This is no coroutine itself, so that all other requests cost only a call."""

@@ -107,7 +107,7 @@ class Sweeper:
             while True:
                 self._news.take()
                 await self._survey()
-                self._unswept.hurry(self._given_away())
+                self._unswept.hurry(self._node.read(self._given_away) or [])
                 await self._sweep()
                 self._passed.set()
                 self._passed = trio.Event()
@@ -130,12 +130,12 @@ class Sweeper:
         if tracked is not None:
             self._unswept.note_survey(ranges, tracked)
             if self._forwards:
-                self._node.may_hold(lambda peer: self._note_left_over(peer, tracked))
+                self._node.read(lambda peer: self._note_left_over(peer, tracked))
         for lease in self._ended:
             self._unswept.note_other_release(lease.span)
         self._ended = None
 
-    def _note_left_over(self, peer: Peer, tracked: Iterable[int]) -> bool:
+    def _note_left_over(self, peer: Peer, tracked: Iterable[int]) -> None:
         table = peer.state.table
         for address in tracked:
             span = Range(address, address + 1)
@@ -144,20 +144,11 @@ class Sweeper:
             elif table.space.count(*span) and table.without_strangers([span]):
                 is_resting = any(not rest.strict for rest in table.space.resting(*span))
                 self._unswept.note_left_over(address, trio.current_time(), is_resting=is_resting)
-        return True
 
-    def _given_away(self) -> list[int]:
+    def _given_away(self, peer: Peer) -> list[int]:
         """This host would forward a stream to the next holder on another host, which does not wait for our sweep."""
-        found: list[int] = []
-
-        def read(peer: Peer) -> bool:
-            possession = peer.state.possession
-            owners = {address: possession.ring.at(address).owner for address in self._unswept.due}
-            found.extend(address for address, owner in owners.items() if owner and owner != peer.state.me)
-            return True
-
-        self._node.may_hold(read)
-        return found
+        owners = {address: peer.state.possession.ring.at(address).owner for address in self._unswept.due}
+        return [address for address, owner in owners.items() if owner and owner != peer.state.me]
 
     async def _sweep(self) -> None:
         begun_s = trio.current_time()

@@ -16,6 +16,7 @@ from ringipam.kernel.links import INSIDE, answer_for_others, links
 from ringipam.kernel.netlink import ADDRESSES, Changes
 from ringipam.model.address import Cidr
 from ringipam.model.networks import Networks
+from ringipam.node.watches import Watch
 
 PAUSE_S = 0.05
 
@@ -28,7 +29,7 @@ class Bridges:
         """The IPv4 subnets of this host's interfaces."""
         self._bridges: dict[int, Cidr] = {}
         """Each interface that has the subnet of a network → that subnet."""
-        self._waiting = trio.CancelScope()
+        self._news = Watch()
 
     @property
     def any(self) -> bool:
@@ -39,7 +40,7 @@ class Bridges:
         before, self._networks = self._networks, wanted
         is_same = self._on_bridges(wanted) == self._bridges
         if bool(before) != bool(wanted) or not is_same:
-            self._waiting.cancel()
+            self._news.wake()
 
     def _on_bridges(self, wanted: Networks) -> dict[int, Cidr]:
         return {device: subnet for subnet, device in self._own if subnet in wanted.around(subnet.start)}
@@ -47,7 +48,8 @@ class Bridges:
     async def keep(self) -> None:
         """Look after each new address of this host, until cancelled. Without networks it only sleeps."""
         while True:
-            with trio.CancelScope() as self._waiting:
+            self._news.take()
+            with self._news.until_changed():
                 if not self._networks:
                     self._bridges = {}
                     await trio.sleep_forever()

@@ -101,10 +101,10 @@ def _rests(stored: Stored) -> Iterator[Breach]:
                 kept.discard(address, address + 1)
         shown = _several(map(address_text, overlapping or leased))
         what = f"rests overlap at {shown}" if overlapping else f"leased addresses rest: {shown}"
-        yield Breach(what, (_instead(stored, kept),))
+        yield Breach(what, (_changes_to_rests(stored, kept),))
 
 
-def _instead(stored: Stored, kept: Quarantine) -> Rows:
+def _changes_to_rests(stored: Stored, kept: Quarantine) -> Rows:
     """Return the changes that turn the stored rests into `kept`."""
     wanted = {rest.start: rest for rest in kept}
     dropped = tuple(start for start in stored.quarantine if start not in wanted)

@@ -23,7 +23,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import ROUTE_TABLE, Route, delete_route, put_route, way_to
 from ringipam.model.address import Cidr, Range, enclosing, family_of, parse_interface, parse_subnet
 from ringipam.model.attachment import BOOT, CALL, SET
-from ringipam.model.lease import VIA
+from ringipam.model.lease import VIA, Lease
 from ringipam.runtimes.cni import results
 from ringipam.runtimes.cni.attachments import Attachments
 from ringipam.runtimes.cni.call import Call, NetworkConfig, brief, check_names
@@ -106,11 +106,17 @@ class RouteTable:
             if named is not None and not leases:  # `route-table` itself may have issued it
                 _withdraw(netlink, named)
             for lease in leases:
-                way = way_to(netlink, lease.at)
-                is_hosts = way is not None and way.is_local
-                if CALL in lease.labels and (named is not None if is_hosts else lease.id == call.container):
+                if _is_deleted_by(call, lease, netlink, is_named=named is not None):
                     _withdraw(netlink, lease.at)
                     await self._leases.release(lease)
+
+
+def _is_deleted_by(call: Call, lease: Lease, netlink: Netlink, *, is_named: bool) -> bool:
+    """An address that the host itself uses is released only if the call names it."""
+    way = way_to(netlink, lease.at)
+    if way is not None and way.is_local:
+        return CALL in lease.labels and is_named
+    return CALL in lease.labels and lease.id == call.container
 
 
 def _number(args: Mapping[str, str], key: str) -> int:

@@ -2,7 +2,7 @@
 
 from ringipam.core.lasting.answers import LastingAnswers
 from ringipam.core.lasting.confirmations import Confirmations
-from ringipam.core.lasting.lasting import Lasting
+from ringipam.core.lasting.lasting import ConfirmationSteps
 from ringipam.core.lasting.moves import Moves
 from ringipam.core.lasting.name_clashes import MachineNameClashes
 from ringipam.core.lasting.other_ring import LeasesFromOtherRing
@@ -93,7 +93,7 @@ TESTED = (
         "V6",
         "second-change-of-mode-does-not-wait",
         "A mode that changes again while it is being confirmed holds without a word of the hosts that are cut off.",
-        Edit(Lasting.confirm, "if first != users.labels(changed) and", "if False and"),
+        Edit(ConfirmationSteps.settle, "if first != final and", "if False and"),
         Edit(LastingRules._why_not_request, "if not have_stopped and self.users_of", "if False and self.users_of"),
     ),
     caught_by_tests(

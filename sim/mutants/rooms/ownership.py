@@ -414,7 +414,7 @@ TESTED = (
         "S37",
         "grant-to-an-unaware-claim",
         "A claim gets another host's own address, as the owner's message about that was lost.",
-        Edit(Donor._is_too_early, "and request.is_unaware", "and False"),
+        Edit(Donor._is_too_early, "and request.knows_no_host_there", "and False"),
     ),
     caught_by_tests(
         "S9",

@@ -20,7 +20,7 @@ from enum import Enum, auto
 from typing import override
 
 from ringipam.api.leases import Allocate, FormerAddress, Source
-from ringipam.core.holders.obstacles import Obstacles
+from ringipam.core.holders.obstacles import Obstacles, owner_details
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.leases.finding.common import BaseFinder, same_labels
 from ringipam.core.leases.finding.item import Found, Item, Vacancy, Wait
@@ -256,7 +256,7 @@ class AddressFinder(BaseFinder):
                 text = item.sources.text()
                 holders = self._obstacles.owners(issuable, item.waiter)
                 why = self._obstacles.why_full(list(map(self.ranges.issuable, sources)), holders)
-                raise NoSpaceError(f"no free address in {text}: {why}", holders=holders)
+                raise NoSpaceError(f"no free address in {text}: {why}", holders=owner_details(holders))
 
     def _awaits_donors(self, item: AddressItem, waiter: Waiter) -> bool:
         """Whether a donor may still give something. A strict rest is long, so the other sources are tried first."""

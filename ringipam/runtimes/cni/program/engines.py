@@ -81,7 +81,7 @@ def _containerd(name: str, configs: Sequence[Table]) -> Engine:
     return Engine(
         name,
         _paths(cni, "bin_dir") or _paths(cni, "bin_dirs") or [BIN_DIR],
-        [*_paths(cni, "conf_dir"), CONF_DIR][0],
+        _path(cni, "conf_dir", default=CONF_DIR),
         networks_max if isinstance(networks_max, int) else 1,
         needs_loopback=not cni.get("use_internal_loopback"),
     )
@@ -98,7 +98,7 @@ def _crio() -> Engine:
     return Engine(
         "CRI-O",
         [*(_paths(network, "plugin_dirs") or [BIN_DIR]), *_paths(network, "plugin_dir")],
-        [*_paths(network, "network_dir"), CONF_DIR][0],
+        _path(network, "network_dir", default=CONF_DIR),
         network="".join(_texts(network, "cni_default_network")),
     )
 
@@ -108,7 +108,7 @@ def _podman() -> Engine:
     return Engine(
         "Podman",
         _paths(network, "cni_plugin_dirs") or PACKAGED,
-        [*_paths(network, "network_config_dir"), CONF_DIR][0],
+        _path(network, "network_config_dir", default=CONF_DIR),
         networks_max=0,
         has_cni=(network.get("network_backend") or _backend_of_podman()) != "netavark",
     )
@@ -120,7 +120,7 @@ def _backend_of_podman() -> str:
         told = subprocess.run(["podman", "--version"], capture_output=True, timeout=VERSION_S).stdout
         if (version := re.search(rb"(\d+)\.\d+", told)) and int(version[1]) >= 5:
             return "netavark"
-    root = [*_paths(_settings(STORAGE, "storage"), "graphroot"), Path("/var/lib/containers/storage")][0]
+    root = _path(_settings(STORAGE, "storage"), "graphroot", default=Path("/var/lib/containers/storage"))
     with suppress(OSError, ValueError):
         return (root / "defaultNetworkBackend").read_text().strip()
     return ""
@@ -157,6 +157,10 @@ def _texts(table: Table, key: str) -> list[str]:
     value = table.get(key)
     values = value if isinstance(value, list) else [value]
     return [text for text in values if text and isinstance(text, str)]
+
+
+def _path(table: Table, key: str, *, default: Path) -> Path:
+    return next(iter(_paths(table, key)), default)
 
 
 def _paths(table: Table, key: str) -> list[Path]:
