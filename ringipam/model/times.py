@@ -46,6 +46,12 @@ def time_text(at: datetime) -> str:
     return at.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
+@lru_cache(maxsize=1)
+def timestamp_text(seconds: float) -> str:
+    """Like `time_text`, for the seconds since 1970."""
+    return time_text(datetime.fromtimestamp(seconds, UTC))
+
+
 def age_text(seconds: float) -> str:
     """Format a duration in its largest unit."""
     for unit, length in (("d", 86_400), ("h", 3_600), ("min", 60)):

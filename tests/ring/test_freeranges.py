@@ -8,6 +8,7 @@ from ring_oracle import SIZE
 from support.intervals import IntervalsMatchASet, offsets
 
 from ringipam.core.ring.freeranges import FreeRanges
+from ringipam.core.ring.rounding import round_up
 from ringipam.model.address import Range
 
 sizes = st.sampled_from([1 << order for order in range(SIZE.bit_length() + 1)])
@@ -34,7 +35,7 @@ class FreeRangesMatchASet(IntervalsMatchASet):
 
     def _blocks(self, lo: int, hi: int, size: int) -> list[int]:
         """The starts of all aligned blocks of `size` in `[lo, hi)` that are wholly in the set."""
-        first = -(-lo // size) * size
+        first = round_up(lo, size)
         return [at for at in range(first, hi - size + 1, size) if self.addresses.issuperset(range(at, at + size))]
 
 

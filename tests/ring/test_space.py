@@ -9,6 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from ring_oracle import BASES, SIZE
 
 from ringipam.core.ring.quarantine import Quarantine, Resting, Rows
+from ringipam.core.ring.rounding import round_up
 from ringipam.core.ring.space import Space
 from ringipam.model.address import Range
 
@@ -351,7 +352,7 @@ def test_of_one_range_the_largest_aligned_block_up_to_half_is_given(start: int, 
     assert start <= block.start < block.end <= start + size
     assert block.size <= max(1, size // 2)
     larger = 2 * block.size
-    assert larger > max(1, size // 2) or block.size >= want or -(-start // larger) * larger + larger > start + size
+    assert larger > max(1, size // 2) or block.size >= want or round_up(start, larger) + larger > start + size
 
 
 def test_many_fragments_of_a_large_range_are_looked_at_and_not_their_addresses() -> None:

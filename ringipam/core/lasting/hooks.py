@@ -1,10 +1,29 @@
 """What a feature adds to the lasting leases of one class, such as the leases of machines or groups."""
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from ringipam.core.part import Part
+from ringipam.core.timers import Timer
 from ringipam.model.address import Cidr
 from ringipam.model.lease import Lease
+
+
+@dataclass(slots=True, eq=False)
+class Wait:
+    """A caller of `when_done`, which waits until this host uses these addresses as their leases say."""
+
+    addresses: frozenset[int]
+    on_result: Callable[[str], None]
+    timer: Timer = field(init=False)
+    number: int = 0
+    """The answer to the daemon that contains the addresses, if the feature numbers its answers; 0 before it is sent."""
+
+    def end(self, waits: list[Wait], problem: str) -> None:
+        if self in waits:  # the end of another wait can have ended this wait
+            waits.remove(self)
+            self.timer.stop()
+            self.on_result(problem)
 
 
 class LastingHooks(Part):

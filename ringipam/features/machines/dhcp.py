@@ -4,7 +4,6 @@ Other hosts wait for that before they answer a user, and before an address can g
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 from typing import override
@@ -12,10 +11,9 @@ from typing import override
 from msgspec.structs import replace
 
 from ringipam.core.lasting.dhcp_servers import Servers, offered_mac
-from ringipam.core.lasting.hooks import LastingHooks
+from ringipam.core.lasting.hooks import LastingHooks, Wait
 from ringipam.core.part import Verbs
 from ringipam.core.state import State
-from ringipam.core.timers import Timer
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.members import Standing
 from ringipam.features.machines.notice import Notice
@@ -31,17 +29,6 @@ RACE_S = 60
 """An interface keeps the address that it is offered once the lease is this old, even if an older lease turns up."""
 WAIT_MS = 3_000
 """How long a change may take until the server offers it. Then the host that asked is told why not."""
-
-
-@dataclass(slots=True, eq=False)
-class _Wait:
-    """Somebody waits until the server offers these addresses as it should."""
-
-    addresses: frozenset[int]
-    on_result: Callable[[str], None]
-    timer: Timer = field(init=False)
-    number: int = 0
-    """The answer to the daemon that contains them; 0 before it is sent."""
 
 
 class Dhcp(LastingHooks):
@@ -67,7 +54,7 @@ class Dhcp(LastingHooks):
         self._parked: Waiting[ServeDhcp] = Waiting(state)
         """The request of the daemon. There is none while it carries out the last answer."""
         self._unparking = self.timers.new(self._unpark)
-        self._waits: list[_Wait] = []
+        self._waits: list[Wait] = []
 
     @override
     def verbs(self) -> Verbs:
@@ -85,16 +72,11 @@ class Dhcp(LastingHooks):
             on_result("")
             return
         self._changed |= wanted
-        wait = _Wait(wanted, on_result)
+        wait = Wait(wanted, on_result)
         self._waits.append(wait)
-        wait.timer = self.timers.new(partial(self._end, wait, "has a DHCP server that does not answer")).after(WAIT_MS)
+        give_up = partial(wait.end, self._waits, "has a DHCP server that does not answer")
+        wait.timer = self.timers.new(give_up).after(WAIT_MS)
         self._answer()
-
-    def _end(self, wait: _Wait, problem: str) -> None:
-        if wait in self._waits:  # the end of another one can have ended it
-            self._waits.remove(wait)
-            wait.timer.stop()
-            wait.on_result(problem)
 
     @override
     def why_unserved(self, subnet: Cidr) -> str:
@@ -133,7 +115,7 @@ class Dhcp(LastingHooks):
                 wait.number = 0
         for wait in [wait for wait in self._waits if 0 < wait.number <= verb.done]:
             problems = (verb.problems.get(at) or self._rival(at) for at in sorted(wait.addresses))
-            self._end(wait, next(filter(None, problems), ""))
+            wait.end(self._waits, next(filter(None, problems), ""))
         self._parked.add(request, verb)
         self._unparking.after(HOLD_MS if self.history.on_hold else PARK_MS)
         self._publish(is_settled, verb.has_server)

@@ -17,7 +17,7 @@ from ringipam.host import Host
 from ringipam.host.journal import Line
 from ringipam.model.config import Config
 from ringipam.model.hostport import is_loopback, parse_endpoint
-from ringipam.model.times import time_text
+from ringipam.model.times import time_text, timestamp_text
 from ringipam.server.http import Response
 from ringipam.server.routes import Arguments, Asker, Route
 from ringipam.server.v1 import refusal
@@ -64,7 +64,7 @@ async def _events(host: Host, started: str, run: str, request: ShowEvents) -> Ev
 
 
 def _event(line: Line) -> EventReport:
-    at = time_text(datetime.fromtimestamp(line.at_s, UTC))
+    at = timestamp_text(line.at_s)
     if line.level >= logging.ERROR:
         return EventReport(line.number, at, "error", line.kind, line.text)
     return EventReport(line.number, at, "warning" if line.level >= logging.WARNING else "info", line.kind, line.text)

@@ -12,7 +12,6 @@ dead host stays in use until that host is removed.
 """
 
 from contextlib import suppress
-from datetime import UTC, datetime
 from typing import override
 
 from msgspec.structs import replace
@@ -26,7 +25,7 @@ from ringipam.errors import FencedError, NotFoundError, RequestError
 from ringipam.features.pods.requests import ForgetKept, KeptAddressReport, KeptReport, NoteKept, ShowKept
 from ringipam.features.pods.stays import KEPT_MAX, SERVICE, Service, Stay, Stays, keeping_service
 from ringipam.model.address import address_text
-from ringipam.model.times import time_text
+from ringipam.model.times import timestamp_text
 
 UPDATE_MS = 10_000
 
@@ -136,8 +135,8 @@ class Keeper(Part):
             if stay.idle_since:
                 rule = self._stays.rule(service.name)
                 kept_s = rule.seconds if rule else 0
-                since = _time(stay.idle_since)
-                until = _time(stay.idle_since + kept_s)
+                since = timestamp_text(stay.idle_since)
+                until = timestamp_text(stay.idle_since + kept_s)
             rows.append(
                 KeptAddressReport(
                     service.name, address_text(address), service.network, service.interface, host, since, until
@@ -154,7 +153,3 @@ class Keeper(Part):
                 " See `ringipam kept list`"
             )
         return warnings
-
-
-def _time(seconds: int) -> str:
-    return time_text(datetime.fromtimestamp(seconds, UTC))

@@ -1,7 +1,6 @@
 """Decides which spare addresses this host has, and in which state each of them is (docs/spares.md)."""
 
 from collections.abc import Iterable, Iterator, Mapping
-from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
 from typing import override
@@ -42,7 +41,7 @@ from ringipam.model.lease import (
 from ringipam.model.marks import FIRST, WHOLE, bits_of, mark_of
 from ringipam.model.plan import Pool
 from ringipam.model.public import NO_LABELS
-from ringipam.model.times import time_text
+from ringipam.model.times import timestamp_text
 
 STEPS = {
     (UNALLOCATED, RESERVED),
@@ -292,7 +291,7 @@ class Spares(Part):
         if not {(before, state), (state, before)} & STEPS:
             raise RequestError(f"{lease.address} is {before}, and cannot become {state} at once")
         self._record(lease)
-        since = time_text(datetime.fromtimestamp(self.effects.now // 1000, UTC))
+        since = timestamp_text(self.effects.now // 1000)
         changed = replace(lease, labels={STATE: state, SINCE: since, **more}).changed({SERVED_BY: lease.served_by})
         self.table.relabel(changed)
         return changed

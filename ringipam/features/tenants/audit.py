@@ -6,8 +6,6 @@ control character. Of an answer only some fields are copied, and never the secre
 
 import time
 from contextlib import suppress
-from datetime import UTC, datetime
-from functools import lru_cache
 from json import JSONEncoder
 from pathlib import Path
 from typing import Any, override
@@ -21,7 +19,7 @@ from ringipam.features.tenants.logfiles import LogFiles, Position
 from ringipam.features.tenants.requests import AuditLineReport, AuditReport, ShowAudit
 from ringipam.features.tenants.tokens import without_secrets
 from ringipam.model.names import names_text
-from ringipam.model.times import time_text
+from ringipam.model.times import timestamp_text
 from ringipam.server.callers import Call
 from ringipam.server.connection import caller_origin, came_over_tcp
 from ringipam.server.http import JSON
@@ -73,7 +71,7 @@ class Audit:
             return
         if route.raw and not came_over_tcp():  # a call of a container runtime
             return
-        at = _time(int(time.time()))
+        at = timestamp_text(int(time.time()))
         line = AuditLineReport(
             at,
             caller.id,
@@ -89,7 +87,7 @@ class Audit:
         self.files.add(at[:10], without_secrets(_encode(asdict(line))))
 
     async def show(self, verb: ShowAudit) -> AuditReport:
-        since = "" if verb.since is None else _time(int(time.time() - verb.since))
+        since = "" if verb.since is None else timestamp_text(int(time.time() - verb.since))
         try:
             page = await self.files.read(Position(*map(int, (verb.after or "0:0").split(":"))), since)
         except OSError as error:
@@ -134,8 +132,3 @@ def _outcome(call: Call) -> tuple[str, str]:
         return "ok", str(json.decode(response.body, type=_Answer))
     except DecodeError:
         return "ok", ""
-
-
-@lru_cache(maxsize=1)
-def _time(seconds: int) -> str:
-    return time_text(datetime.fromtimestamp(seconds, UTC))

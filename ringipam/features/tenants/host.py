@@ -6,7 +6,6 @@ import secrets
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime
 from functools import partial
 
 from msgspec.structs import asdict
@@ -19,7 +18,7 @@ from ringipam.features.tenants.requests import AddToken, AuditReport, NewTokenRe
 from ringipam.features.tenants.tokens import ID_BYTES, SECRET_BYTES, digest, token_text
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, running
-from ringipam.model.times import time_text
+from ringipam.model.times import timestamp_text
 from ringipam.node.node import Node
 from ringipam.server.callers import Caller, Hooks
 
@@ -66,7 +65,7 @@ def _admit_shared_tokens(node: Node, hooks: Hooks) -> None:
         known = directory.token(parts[1], parts[2]) if parts else None
         if known is None or known.expires is None:
             return ""
-        return f"the token {known.name} expired at {time_text(datetime.fromtimestamp(known.expires, UTC))}"
+        return f"the token {known.name} expired at {timestamp_text(known.expires)}"
 
     hooks.find_caller = find_caller
     hooks.why_invalid = why_invalid

@@ -1,7 +1,6 @@
 """Stores and revokes tokens for operators, and checks the tenants of a new plan."""
 
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from functools import partial
 from typing import override
 
@@ -32,7 +31,7 @@ from ringipam.model.apart import TENANT
 from ringipam.model.names import names_text
 from ringipam.model.plan import TOKEN, Plan, read_table
 from ringipam.model.text import probably_meant
-from ringipam.model.times import time_text
+from ringipam.model.times import timestamp_text
 
 TOKENS_MAX = 10_000
 EVER_MAX = 50_000
@@ -172,8 +171,8 @@ class Tokens(Part):
         return SharedTokensReport(rows)
 
     def _report(self, token_id: str, token: Token) -> SharedTokenReport:
-        created = _time(token.created)
-        expires = None if token.expires is None else _time(token.expires)
+        created = timestamp_text(token.created)
+        expires = None if token.expires is None else timestamp_text(token.expires)
         has_expired = token.has_expired(self.effects.date().timestamp())
         return SharedTokenReport(token_id, token.name, token.role, token.tenant, created, expires, has_expired)
 
@@ -223,7 +222,3 @@ class Tenants(Part):
 
 def _only_daemons(request: int, verb: Verb) -> None:
     raise RequestError(f"only a daemon answers {verb.operation.name}: use a Client")
-
-
-def _time(seconds: int) -> str:
-    return time_text(datetime.fromtimestamp(seconds, UTC))

@@ -2,16 +2,14 @@
 (core/holders/kinds/virtual.py)."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
 from functools import partial
 from typing import override
 
 from ringipam.core import keys
 from ringipam.core.holders.kinds.virtual import UNKNOWN_MS, GroupUse
-from ringipam.core.lasting.hooks import LastingHooks
+from ringipam.core.lasting.hooks import LastingHooks, Wait
 from ringipam.core.members.kinds import SEARCHED
 from ringipam.core.state import State
-from ringipam.core.timers import Timer
 from ringipam.model.address import address_text
 from ringipam.model.lease import Lease, group_id
 from ringipam.model.plan import AVAILABLE, Group
@@ -20,22 +18,13 @@ WAIT_MS = 3_000
 """How long another host waits until an address is down here. Then it asks again."""
 
 
-@dataclass(slots=True, eq=False)
-class _Wait:
-    """Somebody waits until these addresses are down."""
-
-    addresses: frozenset[int]
-    on_result: Callable[[str], None]
-    timer: Timer = field(init=False)
-
-
 class VirtualAddresses(LastingHooks):
     def __init__(self, state: State, *, is_introduced: bool = True) -> None:
         super().__init__(state)
         self.rules = GroupUse(state, is_introduced=is_introduced)
         self._barred_from_ms = self.effects.now + UNKNOWN_MS
         """Until then, the wait of `verify` moves no group: the addresses of an earlier process may still be up."""
-        self._waits: list[_Wait] = []
+        self._waits: list[Wait] = []
 
     # ── groups ───────────────────────────────────────────────────────────────────────────────────
 
@@ -111,16 +100,10 @@ class VirtualAddresses(LastingHooks):
         if reason := self.rules.why_not_confirming(leases):
             on_result(reason)
             return
-        wait = _Wait(frozenset(lease.at for lease in leases), on_result)
+        wait = Wait(frozenset(lease.at for lease in leases), on_result)
         self._waits.append(wait)
-        wait.timer = self.timers.new(partial(self._end, wait, "still has it up")).after(WAIT_MS)
+        wait.timer = self.timers.new(partial(wait.end, self._waits, "still has it up")).after(WAIT_MS)
         self.answer(frozenset())
-
-    def _end(self, wait: _Wait, problem: str) -> None:
-        if wait in self._waits:  # the end of another one can have ended it
-            self._waits.remove(wait)
-            wait.timer.stop()
-            wait.on_result(problem)
 
     def answer(self, up: frozenset[int]) -> None:
         """Answer those who wait for addresses that are down, or are `up` as their leases allow."""
@@ -128,4 +111,4 @@ class VirtualAddresses(LastingHooks):
         if self.unleased.is_watched and self.possession.cluster and not self.history.on_hold:
             self._note_searched(self.holders.configured)  # before they are up, as this host could die then
         for wait in [wait for wait in self._waits if self.rules.may_confirm(wait.addresses, up)]:
-            self._end(wait, "")
+            wait.end(self._waits, "")
