@@ -19,9 +19,11 @@ from ringipam.cli.names import patterns_of_pools, planned_networks, tenants_of_p
 from ringipam.cli.surprises import surprises
 from ringipam.errors import RequestError
 from ringipam.model.address import Range, parse_cidr
+from ringipam.model.apart import TENANT
 from ringipam.model.counts import count_text
 from ringipam.model.lease import Lease, with_helpers
 from ringipam.model.networks import Networks
+from ringipam.model.plan import KEEP, POOL_PREFIX
 from ringipam.model.text import place_in_toml, read_argument
 from ringipam.model.times import age_text
 from ringipam.results import ChangeDict, GroupDict, PlanDict
@@ -146,7 +148,7 @@ def _losses(changes: list[ChangeDict], groups: list[GroupDict]) -> list[str]:
 
 def _used_pools(changes: list[ChangeDict], leases: Callable[[], list[Lease]]) -> Iterator[str]:
     """The pools whose leases are left without a pool or without DHCP by these changes."""
-    pools = (change["after"] or {} for change in changes if change["name"].startswith("pool/"))
+    pools = (change["after"] or {} for change in changes if change["name"].startswith(POOL_PREFIX))
     served = [parse_cidr(pool["cidr"]).range for pool in pools if "dhcp" in pool.get("announce", ())]
     for change in changes:
         (kind, _, name) = change["name"].partition("/")
@@ -166,7 +168,7 @@ def _used_pools(changes: list[ChangeDict], leases: Callable[[], list[Lease]]) ->
 
 def _kept(changes: list[ChangeDict]) -> Iterator[str]:
     """The pods whose kept addresses may be given up by these changes."""
-    changed = [change for change in changes if change["name"].startswith("keep/")]
+    changed = [change for change in changes if change["name"].startswith(f"{KEEP}/")]
     after = {pattern for change in changed for pattern in (change["after"] or {}).get("pods", ())}
     for change in changed:
         if gone := [pattern for pattern in (change["before"] or {}).get("pods", ()) if pattern not in after]:
@@ -175,10 +177,10 @@ def _kept(changes: list[ChangeDict]) -> Iterator[str]:
 
 def _tokens(changes: list[ChangeDict], daemon: Client) -> Iterator[str]:
     """The tenants whose tokens end with these changes."""
-    deleted = {change["name"] for change in changes if change["name"].startswith("tenant/") and not change["after"]}
-    tokens = daemon.tokens()["tokens"] if deleted else []
+    deleted = {change["name"] for change in changes if not change["after"]}
+    tokens = daemon.tokens()["tokens"] if any(name.startswith(f"{TENANT}/") for name in deleted) else []
     for tenant in sorted({token["tenant"] or "" for token in tokens}):
-        if f"tenant/{tenant}" in deleted:
+        if f"{TENANT}/{tenant}" in deleted:
             yield f"all tokens of the tenant {tenant} end for good"
 
 

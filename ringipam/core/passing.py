@@ -13,8 +13,8 @@ no types of messages. It relies on two marks:
   answers to the daemon's renewal loop, and what this host only relays.
 * `Passing` marks a record that changes nothing in the state of groups. The state of groups is the number of this start,
   which beats count from, the ring's id and ranges, the voters and their votes, the groups of the plan, the leases of
-  their addresses, and who has left or is fenced. The lists below name what is *not* part of this state, so a new kind
-  of change is never passed.
+  their addresses, and who has left or is fenced. The lists below and `concerns_groups` (members/kinds.py) name what is
+  *not* part of this state, so a new kind of change is never passed.
 
 Marked messages keep their order on a link, so a release never arrives before its beat. No message passes the greeting
 of its link, as a peer that has lost data must first learn of the loss (S12).
@@ -33,14 +33,13 @@ from ringipam.core.durable import Change
 from ringipam.core.events import Send
 from ringipam.core.holders.holders import Holders
 from ringipam.core.identity.history import History
-from ringipam.core.members.kinds import NEEDS, STAYS, TWICE
+from ringipam.core.members.kinds import UNRELATED_DOCUMENTS
 from ringipam.core.plan.current import CurrentPlan
 from ringipam.core.ring.quarantine import Rows
 from ringipam.core.unwired import never
 from ringipam.core.wire.links import Envelope
 from ringipam.core.wire.members import Ack, Ping, Standing
 from ringipam.model.lease import BLOCK, Lease
-from ringipam.model.machine import DHCP, MACHINES
 
 UNRELATED = frozenset(
     (
@@ -60,8 +59,6 @@ UNRELATED_KEYS = (
     keys.COPIED_TO.name,
 )
 """The prefixes of the keys in `meta` on which no group depends."""
-UNRELATED_DOCUMENTS = "pool/", MACHINES, DHCP, NEEDS, TWICE, STAYS
-"""The prefixes of the names of shared documents on which no group depends."""
 
 
 class Passing:

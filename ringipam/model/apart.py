@@ -11,15 +11,12 @@ from msgspec import Struct, convert
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, parse_cidr
 from ringipam.model.networks import Network, Networks
-from ringipam.model.plan import Pool, read_table
+from ringipam.model.plan import Pool
 
 OF_DOCKER, OF_TENANTS = "docker/networks", "all/tenants"
 """The documents of the settings `[docker.networks]` and `[all.tenants]`."""
 SETTINGS = OF_DOCKER, OF_TENANTS
 TENANT = "tenant"
-TENANTS = f"{TENANT}/"
-DOCUMENTS = *SETTINGS, TENANTS
-"""The documents of the plan that decide what is apart, beside the pools of tenants."""
 UNNAMED = ""
 """The name of a new block until Docker has told the real name. It equals no other name, not even itself."""
 
@@ -28,21 +25,15 @@ class Setting(Struct, frozen=True, forbid_unknown_fields=True):
     apart: bool
 
 
-class _Tenant(Struct, frozen=True):
+class TenantPools(Struct, frozen=True):
     pools: tuple[str, ...]
 
 
-def is_apart(contents: Mapping[str, str], setting: str) -> bool:
-    kind, _, name = setting.partition("/")
-    return read_table(contents, kind, Setting).get(name, Setting(apart=True)).apart
-
-
-def subnets_of_tenants(contents: Mapping[str, str], pools: Mapping[str, Pool]) -> Networks:
-    """Return the subnets of each tenant, or none unless several tenants are apart.
+def subnets_of_tenants(tenants: Mapping[str, TenantPools], pools: Mapping[str, Pool]) -> Networks:
+    """Return the subnets of each tenant, or none unless there are several tenants.
 
     A pool that is withheld from its tenant counts too, as its containers still run.
     """
-    tenants = read_table(contents, TENANT, _Tenant) if is_apart(contents, OF_TENANTS) else {}
     named = (name for tenant in tenants.values() for name in tenant.pools if name in pools)
     return _with_subnets(tenants, {name: pools[name].cidr for name in named})
 
@@ -52,11 +43,11 @@ def tenants_in_plan(plan: Mapping[str, Any]) -> Networks:
     kind, _, name = OF_TENANTS.partition("/")
     if plan.get(kind, {}).get(name) == {"apart": False}:
         return Networks()
-    tenants = convert(plan.get(TENANT, {}), dict[str, _Tenant])
+    tenants = convert(plan.get(TENANT, {}), dict[str, TenantPools])
     return _with_subnets(tenants, {name: pool["cidr"] for name, pool in plan.get("pool", {}).items()})
 
 
-def _with_subnets(tenants: Mapping[str, _Tenant], pools: Mapping[str, str]) -> Networks:
+def _with_subnets(tenants: Mapping[str, TenantPools], pools: Mapping[str, str]) -> Networks:
     if len(tenants) < 2:
         return Networks()
     subnets = {name: [pools[pool] for pool in tenant.pools if pool in pools] for name, tenant in tenants.items()}

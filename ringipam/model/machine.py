@@ -9,9 +9,6 @@ from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
 from ringipam.model.lease import DESCRIPTION, DEVICE, RENAMED, Lease, machine_of
 
-MACHINES, DHCP = "machine/", "dhcp/"
-"""Documents about a machine, and of a host with a DHCP server, which names the subnets that it serves."""
-
 MAC_LENGTH = len("02:00:5e:10:00:01")
 
 
@@ -39,11 +36,8 @@ def read_subnets(content: str) -> tuple[Cidr, ...]:
 
 
 def read_machine(content: str) -> Machine | None:
-    """Return a machine from its document, or None if it was removed or no correct member has written that."""
-    try:
-        machine = json.decode(content, type=Machine)
-    except DecodeError:
-        return None
+    """Return a machine from its document, or None if no correct member has written that."""
+    machine = json.decode(content, type=Machine)
     is_valid = len(machine.mac) == MAC_LENGTH and all(address in ALL_ADDRESSES for address in machine.floating)
     return machine if is_valid and machine.description.isprintable() else None
 

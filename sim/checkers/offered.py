@@ -4,10 +4,12 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 
 from ringipam.api.leases import Allocate, Source
+from ringipam.core.members.kinds import CLOSED
 from ringipam.core.peer import Peer
+from ringipam.core.plan.current import by_range
 from ringipam.core.ring.intervals import difference
 from ringipam.model.address import Cidr, Range, parse_address
-from ringipam.model.closed import RETIRED, read_closed
+from ringipam.model.closed import RETIRED
 from ringipam.model.lease import BLOCK, group_id
 from ringipam.model.plan import Plan, read_documents
 from sim.world.host import Host
@@ -28,7 +30,7 @@ def sources(verb: Allocate, ranges: Sequence[Cidr], host: Host) -> list[Source]:
 
 def closed(host: Host) -> Mapping[Cidr, str]:
     """The ranges that a host knows to be draining or retired. Runs with two releases close no ranges."""
-    return read_closed(host.peer.shared.contents) if isinstance(host.peer, Peer) else {}
+    return by_range(host.peer.shared.of(CLOSED).items()) if isinstance(host.peer, Peer) else {}
 
 
 def of_groups(plan: Plan) -> list[tuple[str, int]]:

@@ -2,19 +2,21 @@
 
 from ringipam.core.durable import PutDocument
 from ringipam.core.effects import Effects
+from ringipam.core.members.kinds import DHCP, MACHINES
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr
 from ringipam.model.lease import FIRST_MAC, Lease, machine_of
 from ringipam.model.mac import MAC
-from ringipam.model.machine import DHCP, MACHINES, Machine, as_device, read_machine, read_subnets
+from ringipam.model.machine import Machine, as_device
 
 
 class KnownMachines:
     def __init__(self, me: str, shared: SharedDocuments, effects: Effects) -> None:
         self._me = me
-        self._shared = shared
+        self._machines = shared.of(MACHINES)
+        self._servers = shared.of(DHCP)
         self._effects = effects
         self.by_name: dict[str, Machine] = {}
         self._spellings: dict[str, tuple[str, ...]] = {}
@@ -23,8 +25,8 @@ class KnownMachines:
         """MAC address of a first interface → its machine."""
         self.dhcp: dict[str, tuple[Cidr, ...]] = {}
         """Each host with a DHCP server → the subnets that it serves."""
-        shared.follow(MACHINES, self._read_machine)
-        shared.follow(DHCP, self._read_server)
+        self._machines.follow(self._read_machine)
+        self._servers.follow(self._read_server)
 
     def named(self, text: str) -> str:
         """Return the name of the machine that differs from `text` in case at most, or else `text`.
@@ -60,11 +62,11 @@ class KnownMachines:
     def of_machine(self, lease: Lease) -> tuple[DocumentVersion, ...]:
         """Return the versions of the document from which `mac_for` takes the MAC address of a lease, if any."""
         name = machine_of(lease.id).removeprefix("machine:")
-        return self._shared.documents.get(f"{MACHINES}{name}", ()) if name else ()
+        return self._machines.versions(name) if name else ()
 
     def macs_of(self, name: str) -> set[str]:
         """Return the MAC address of a machine, or several addresses if two machines got the name at the same time."""
-        found = (read_machine(version.content) for version in self._shared.documents.get(f"{MACHINES}{name}", ()))
+        found = map(MACHINES.value, self._machines.rivals(name))
         return {machine.mac for machine in found if machine is not None}
 
     def as_here(self, lease: Lease, brought: str = "") -> Lease:
@@ -90,21 +92,20 @@ class KnownMachines:
 
         The server goes on serving them until it is told otherwise (S30).
         """
-        if content := self._shared.contents.get(f"{DHCP}{self._me}"):
-            name = f"{DHCP}{successor}"
+        if content := self._servers.text(self._me):
+            name = DHCP.name(successor)
             self._effects.change(PutDocument(name, (DocumentVersion(name, 1, self._me, content, ()),)))
 
     @property
     def has_former_server(self) -> bool:
         """Whether the DHCP server of this host may still offer what a former peer has told it."""
-        return any(version.writer != self._me for version in self._shared.documents.get(f"{DHCP}{self._me}", ()))
+        return any(version.writer != self._me for version in self._servers.versions(self._me))
 
-    def _read_machine(self, document: str) -> None:
-        name = document.removeprefix(MACHINES)
+    def _read_machine(self, name: str) -> None:
         former = self.by_name.pop(name, None)
         if former is not None and self.of_mac.get(former.mac) == name:
             del self.of_mac[former.mac]
-        machine = read_machine(self._shared.contents.get(document, ""))
+        machine = self._machines.get(name)
         if machine is None:
             return
         self.by_name[name] = machine
@@ -112,7 +113,7 @@ class KnownMachines:
         if (lower := name.lower()) != name and name not in self._spellings.get(lower, ()):
             self._spellings[lower] = (*self._spellings.get(lower, ()), name)
 
-    def _read_server(self, document: str) -> None:
-        self.dhcp[document.removeprefix(DHCP)] = read_subnets(self._shared.contents.get(document, ""))
-        if document not in self._shared.documents:  # it is forgotten
-            del self.dhcp[document.removeprefix(DHCP)]
+    def _read_server(self, peer: str) -> None:
+        self.dhcp[peer] = self._servers.get(peer) or ()
+        if not self._servers.versions(peer):  # it is forgotten
+            del self.dhcp[peer]

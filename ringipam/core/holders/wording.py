@@ -1,8 +1,8 @@
 """Which holder or pool a request means by a name, and how an operator ends a lease."""
 
+from ringipam.core.members.kinds import MACHINES
 from ringipam.core.part import Part
 from ringipam.model.lease import ACTIVE, BLOCK, GROUP, Lease, machine_of, spare_pool
-from ringipam.model.machine import MACHINES
 
 
 def holder_meant(part: Part, holder: str) -> str:
@@ -27,7 +27,7 @@ def holder_to_end(part: Part, holder: str) -> str:
 
 
 def _was_added(part: Part, machine: str) -> bool:
-    return MACHINES + machine.removeprefix("machine:") in part.shared.documents
+    return bool(part.shared.of(MACHINES).versions(machine.removeprefix("machine:")))
 
 
 def _was_only_leased(part: Part, machine: str) -> bool:

@@ -179,7 +179,7 @@ class FormerPeers:
     @property
     def namesakes(self) -> set[str]:
         """The names that two hosts share. A shared name does not show whether a host came back as another peer."""
-        return {name.removeprefix(NAMESAKES) for name in self._shared.live(NAMESAKES)}
+        return set(self._shared.of(NAMESAKES))
 
     def who_must_confirm(self) -> list[str]:
         """The members that must confirm this host's data. Its former peers that are not removed yet say nothing."""
@@ -194,7 +194,7 @@ class FormerPeers:
         if peer == self._me or self._members.reachable(peer):
             return ""
         name = name_of(peer)
-        if f"{NAMESAKES}{name}" in self._shared.contents:
+        if name in self._shared.of(NAMESAKES):
             return ""
         alive = (self._me, *filter(self._members.reachable, self._members.others()))
         return next(
@@ -216,15 +216,15 @@ class FormerPeers:
 
     def has_named_former(self, peer: str) -> bool:
         """Whether this peer has announced that it has restored leases of `peer`."""
-        return any(seen.writer == self._me for seen in self._shared.seen(f"{FORMER}{peer}"))
+        return any(seen.writer == self._me for seen in self._shared.seen(FORMER.name(peer)))
 
     def was_restored_by(self, peer: str) -> bool:
         """Whether `peer` has announced that it has restored leases of this peer."""
-        return any(seen.writer == peer for seen in self._shared.seen(f"{FORMER}{self._me}"))
+        return any(seen.writer == peer for seen in self._shared.seen(FORMER.name(self._me)))
 
     def has_run_again(self, peer: str) -> bool:
         """Whether a former peer of this host has run since its leases were restored.
 
         If so, the former peer may have issued the addresses of those leases again.
         """
-        return f"{FORMER}{peer}" not in self._shared.contents and self.has_named_former(peer)
+        return peer not in self._shared.of(FORMER) and self.has_named_former(peer)

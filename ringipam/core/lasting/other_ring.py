@@ -208,14 +208,14 @@ class LeasesFromOtherRing(Part):
         return owner != self.me and bool(self._disputes.untold(owner, kept.span))
 
     def _published(self, lease: Lease) -> Keeper:
-        keeper, untold, _ = self.shared.contents.get(f"{KEPT}{lease.lease}", "").partition(UNTOLD)
+        keeper, untold, _ = self.shared.of(KEPT).text(lease.lease).partition(UNTOLD)
         if keeper in self.former.left_behind:
             return Keeper("", is_untold=False)  # this host has kept it before, and has given it back to the other ring
         return Keeper(keeper, bool(untold))
 
     def _publish(self, kept: Lease, keeper: str) -> None:
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
-            self.shared.change({f"{KEPT}{kept.lease}": keeper})
+            self.shared.of(KEPT).set(kept.lease, keeper)
 
     def _must_insist(self, lease: Lease, asked: _Asked | None) -> bool:
         holders = [denied.holder for denied in asked.waiter.refused.values()] if asked is not None else []

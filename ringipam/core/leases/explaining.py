@@ -23,6 +23,7 @@ from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.holders.holders import removed_machine
 from ringipam.core.holders.silence import why_holders_are_unknown
 from ringipam.core.lasting.confirmations import Confirmations
+from ringipam.core.members.kinds import GROUPS, POOLS
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -243,8 +244,8 @@ class Explaining(Part):
             for name in names
             if name in self.holders.machines.by_name
         }
-        for kind, name in (("group", self.planned.group_at.get(address, "")), ("pool", self.pools.of(address))):
-            found[f"{kind} {name}"] = description_in(self.shared.contents, f"{kind}/{name}")
+        for kind, name in ((GROUPS, self.planned.group_at.get(address, "")), (POOLS, self.pools.of(address))):
+            found[kind.name(name).replace("/", " ")] = description_in(self.shared.contents, kind.name(name))
         found["service"] = self.pools.kept.get(address, "")
         return {name: text for name, text in found.items() if text}
 

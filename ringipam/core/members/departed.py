@@ -7,9 +7,12 @@ date is a week old. A wrong clock only changes for how long the addresses of a d
 
 from collections.abc import Iterator
 
-from ringipam.core.members.kinds import DEPARTED_MS, OF_PEERS, OUTLAST_PEERS, peer_of
+from ringipam.core.members.kinds import OF_PEERS, OUTLAST_PEERS, peer_of
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion
+
+DEPARTED_MS = 7 * 86_400_000
+"""For this long after a departure, the documents of `OUTLAST_PEERS` stay."""
 
 
 class DocumentsOfDeparted:

@@ -28,7 +28,6 @@ class Latecomers(Part):
         """How many of them were let in. The daemon compares this counter to see changes."""
         self._is_asking = False
         self._asking = self.timers.new(self._ask, ASK_MS, slows=True)
-        receipts.kinds.add(NETWORKS)
 
     def add(self, peer: str, notes: Collection[str]) -> None:
         """To a host that is joining, all members are new. They do not count."""

@@ -40,7 +40,7 @@ class Namesakes(Part):
             turns = turns + 1 if sender in self.members.heard_ms and now < since_ms + TURN_MS else 1
             self._speakers[name] = sender, now, turns
             if turns >= TURNS and name not in self.former.namesakes:
-                self.shared.change({f"{NAMESAKES}{name}": "1"})
+                self.shared.of(NAMESAKES).set(name, "1")
         elif name not in self._speakers:
             self._speakers[name] = sender, now, 0
 
@@ -48,7 +48,7 @@ class Namesakes(Part):
         """Withdraw the note about a shared name once one of the two hosts has left or was removed."""
         for name in self.former.namesakes:
             if not self._is_shared(name):
-                self.shared.change({f"{NAMESAKES}{name}": ""})
+                self.shared.of(NAMESAKES).set(name, "")
 
     def _is_shared(self, name: str) -> bool:
         return sum(name_of(peer) == name for peer in (self.me, *self.members.others())) > 1

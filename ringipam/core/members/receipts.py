@@ -9,9 +9,10 @@ A host that does not know a kind of document stores it, but does not act on it. 
 
 from collections.abc import Callable, Container, Iterable
 from functools import partial
-from typing import NamedTuple, override
+from typing import Any, NamedTuple, override
 
 from ringipam.core.exchange import Exchange, Exchanges
+from ringipam.core.members.kinds import WITH_RECEIPTS, Kind
 from ringipam.core.part import Messages, Part
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentReceipt, StoreDocuments
@@ -54,9 +55,9 @@ class Receipts(Part):
     def __init__(self, state: State) -> None:
         super().__init__(state)
         self._questions: Exchanges[DocumentReceipt] = Exchanges(state)
-        self.kinds: set[str] = set()
-        """The prefixes of the documents on which this host acts, such as `range/`. Each feature adds its own."""
-        self.doubted: set[str] = set()
+        self.kinds = set(WITH_RECEIPTS)
+        """The prefixes of the documents on which this host acts."""
+        self.doubted: set[Kind[str]] = set()
         """The kinds whose documents may be outdated since the start. Each feature adds and removes its own."""
 
     @override
@@ -64,7 +65,12 @@ class Receipts(Part):
         return {StoreDocuments: self._store, DocumentReceipt: self._questions.answered}
 
     def collect(
-        self, kind: str, names: Iterable[str], done: Callable[[Unconfirmed], None], *, without: Container[str] = ()
+        self,
+        kind: Kind[Any],
+        names: Iterable[str],
+        done: Callable[[Unconfirmed], None],
+        *,
+        without: Container[str] = (),
     ) -> None:
         """Send these documents of one kind to all members, then call `done`, at the latest after `SILENT_MS`.
 
@@ -72,9 +78,9 @@ class Receipts(Part):
         The peers `without` are not asked, and count as silent.
         """
         versions = tuple(version for name in names for version in self.shared.documents.get(name, ())[:1])
-        question = partial(StoreDocuments, kind=kind, versions=versions)
+        question = partial(StoreDocuments, kind=kind.prefix, versions=versions)
         asked = [peer for peer in self.members.others() if peer not in without]
-        self._questions.ask(asked, question, SILENT_MS, partial(self._collected, kind, done))
+        self._questions.ask(asked, question, SILENT_MS, partial(self._collected, kind.prefix, done))
 
     def _store(self, sender: str, question: StoreDocuments) -> None:
         self.shared.learn(question.versions, sender)

@@ -11,14 +11,13 @@ members can strike themselves off at the same time. So the versions of a note ar
 """
 
 from collections.abc import Collection, Iterable
-from contextlib import suppress
 from itertools import islice
 from typing import override
 
-from msgspec import DecodeError, Struct, json
+from msgspec import Struct, json
 from msgspec.structs import replace
 
-from ringipam.core.members.kinds import UNAWARE
+from ringipam.core.members.kinds import UNAWARE, as_json
 from ringipam.core.members.latecomers import FILTER_MS, Latecomers
 from ringipam.core.part import Part
 from ringipam.core.state import State
@@ -41,6 +40,9 @@ class Note(Struct, frozen=True):
     peers: tuple[str, ...]
 
 
+NOTES = UNAWARE.read_by(as_json(Note))
+
+
 def can_be_listed(peers: Iterable[str]) -> bool:
     return len(json.encode(list(peers))) <= LIST_LENGTH_MAX
 
@@ -58,7 +60,8 @@ class Unaware(Part):
         """When its daemon has had the time for them."""
         self._looking = self.timers.new(self._look)
         self._sweeping = self.timers.new(self._sweep, SWEEP_MS, slows=True)
-        self.shared.follow(UNAWARE, self._read)
+        self._documents = self.shared.of(NOTES)
+        self._documents.follow(self._read)
         self.members.on_new.append(self._note_latecomer)
 
     def _note_latecomer(self, peer: str) -> None:
@@ -82,7 +85,7 @@ class Unaware(Part):
         if staying:
             version = self.shared.documents[document][0]
             note = Note(known.serial + 1 if known else 1, document, version.writer, version.number, staying)
-            self.shared.change({UNAWARE + name: _text(note)})
+            self._documents.set(name, _text(note))
 
     def _to_list(self, peers: Iterable[str]) -> tuple[str, ...]:
         """The peers that have not departed, as far as a note has room for them."""
@@ -93,15 +96,14 @@ class Unaware(Part):
             staying.pop()
         return tuple(staying)
 
-    def _read(self, document: str) -> None:
-        name = document.removeprefix(UNAWARE)
+    def _read(self, name: str) -> None:
         if (former := self._notes.pop(name, None)) is not None:
             self._ready.discard(name)
             for peer in former.peers:
                 self._names[peer].discard(name)
                 if not self._names[peer]:
                     del self._names[peer]
-        if (note := _merged(self.shared.rivals(document))) is not None:
+        if (note := _merged(self._documents.rivals(name))) is not None:
             self._notes[name] = note
             for peer in note.peers:
                 self._names.setdefault(peer, set()).add(name)
@@ -122,7 +124,7 @@ class Unaware(Part):
             return
         if self.effects.now >= self._ready_ms and not self.history.on_hold:
             names = sorted(self._ready)[:CHANGED_MAX]
-            self.shared.change({UNAWARE + name: self._without_this_host(self._notes[name]) for name in names})
+            self.shared.change({NOTES.name(name): self._without_this_host(self._notes[name]) for name in names})
             self._ready = {name for name in self._names.get(self.me, ()) if self._has(self._notes[name])}
             self._ready_ms = self.effects.now + FILTER_MS
         if self.me in self._names:
@@ -146,16 +148,14 @@ class Unaware(Part):
             self._sweeping.stop()
         elif not self.history.on_hold and self.me == min((self.me, *self.members.in_reach())):
             ended = (name for name, note in self._notes.items() if all(map(self.members.gone, note.peers)))
-            self.shared.change({UNAWARE + name: "" for name in islice(ended, CHANGED_MAX)})
+            self.shared.change({NOTES.name(name): "" for name in islice(ended, CHANGED_MAX)})
 
 
 def _merged(contents: Iterable[str]) -> Note | None:
     """A peer is listed if, for some change, all versions list it. Returns None if the note is deleted."""
     listed: dict[Note, set[str]] = {}
-    for content in contents:
-        with suppress(DecodeError):
-            version = json.decode(content, type=Note)
-            listed.setdefault(replace(version, peers=()), {*version.peers}).intersection_update(version.peers)
+    for version in filter(None, map(NOTES.value, contents)):
+        listed.setdefault(replace(version, peers=()), {*version.peers}).intersection_update(version.peers)
     peers = tuple(sorted(set().union(*listed.values())))
     return replace(max(listed, key=lambda change: change.serial), peers=peers) if listed else None
 

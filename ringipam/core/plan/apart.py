@@ -1,16 +1,24 @@
 """Reads which Docker networks and tenants are apart, for the features that follow that. The core itself does not."""
 
+from ringipam.core.members.kinds import DOCKER_SETTINGS, TENANT_SETTINGS, TENANTS
+from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.members.told import told, told_version
 from ringipam.core.state import State
-from ringipam.model.apart import DOCUMENTS, OF_DOCKER, TENANTS, Apart, docker_names, is_apart, subnets_of_tenants
+from ringipam.model.apart import OF_DOCKER, OF_TENANTS, Apart, Setting, docker_names, subnets_of_tenants
 from ringipam.model.plan import POOL_PREFIX
 
 DOCKER_NETWORKS = "docker-networks"
 """The kind of list in which each host tells `SUBNET=NAME`."""
+DOCUMENTS = DOCKER_SETTINGS.prefix, TENANT_SETTINGS.prefix, TENANTS.prefix
+"""The documents of the plan that decide what is apart, beside the pools of tenants."""
+
+
+def closes_docker(shared: SharedDocuments) -> bool:
+    return DOCKER_SETTINGS.value(shared.contents.get(OF_DOCKER, "")) != Setting(apart=False)
 
 
 def apart_version(state: State) -> object:
-    pools = state.shared.changes((POOL_PREFIX,)) if state.shared.live(TENANTS) else 0
+    pools = state.shared.changes((POOL_PREFIX,)) if state.shared.live(TENANTS.prefix) else 0
     return state.shared.changes(DOCUMENTS), pools, told_version(state, DOCKER_NETWORKS)
 
 
@@ -23,11 +31,11 @@ class CurrentApart:
 
     def __call__(self, state: State) -> Apart:
         if self._version != (version := (state, apart_version(state))):
-            kinds = (state.shared.live(kind) for kind in DOCUMENTS)
-            contents = {name: text for kind in kinds for name, text in kind.items()}
-            closes_docker = is_apart(contents, OF_DOCKER)
-            lists = told(state, DOCKER_NETWORKS) if closes_docker else {}
+            shared = state.shared
+            is_open = TENANT_SETTINGS.value(shared.contents.get(OF_TENANTS, "")) == Setting(apart=False)
+            tenants = {} if is_open else dict(shared.of(TENANTS).items())
+            lists = told(state, DOCKER_NETWORKS) if closes_docker(shared) else {}
             docker = {peer: docker_names(words) for peer, words in lists.items()}
-            self._apart = Apart(subnets_of_tenants(contents, state.planned.plan.pool), docker, closes_docker)
+            self._apart = Apart(subnets_of_tenants(tenants, state.planned.plan.pool), docker, closes_docker(shared))
             self._version = version
         return self._apart

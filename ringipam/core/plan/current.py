@@ -3,7 +3,9 @@
 Only a document that has changed is decoded again. The pools are set once for all documents that arrive together (S40).
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import partial
 
 from msgspec import convert
 from msgspec.structs import replace
@@ -11,30 +13,25 @@ from msgspec.structs import replace
 from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
-from ringipam.core.members.kinds import BY_OPERATORS, MANY
+from ringipam.core.members.kinds import ADDED, BY_OPERATORS, CLOSED, DHCP, GROUPS, MACHINES, MANY, POOLS, Kind
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.plan.pools import Pools
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.wire.gossip import DocumentVersion
-from ringipam.model.address import Cidr, Range, enclosing
-from ringipam.model.closed import RANGE, read_closed
-from ringipam.model.machine import DHCP, MACHINES
-from ringipam.model.plan import (
-    GROUP_PREFIX,
-    GROUPS_MAX,
-    POOL_PREFIX,
-    WHOLE,
-    Group,
-    Plan,
-    Pool,
-    read_documents,
-    table_prefixes,
-    without_contested,
-)
-from ringipam.model.preference import ADDED, read_added
+from ringipam.errors import RequestError
+from ringipam.model.address import Cidr, Range, enclosing, parse_cidr
+from ringipam.model.plan import GROUPS_MAX, WHOLE, Group, Plan, Pool, table_prefixes, without_contested
 
 ONE_BY_ONE_MAX = 64
 """If more pools change together, it is cheaper to set all of them."""
+
+
+def by_range[T](documents: Iterable[tuple[str, T]]) -> dict[Cidr, T]:
+    found = {}
+    for subject, value in documents:
+        with suppress(RequestError):  # no correct member writes such a name
+            found[parse_cidr(subject)] = value
+    return found
 
 
 class CurrentPlan:
@@ -55,8 +52,8 @@ class CurrentPlan:
         """Each address that only a left-out group has → that group. It keeps the lease until the plan is corrected."""
         self._decoded_pools: dict[str, Pool] = {}
         self._decoded_groups: dict[str, Group] = {}
-        shared.follow(POOL_PREFIX, self._decode)
-        shared.follow(GROUP_PREFIX, self._decode)
+        shared.of(POOLS).follow(partial(self._decode, POOLS, self._decoded_pools))
+        shared.of(GROUPS).follow(partial(self._decode, GROUPS, self._decoded_groups))
         shared.on_rivals.append(self._note_rivals)
         shared.on_news.append(self._note_news)
         self._set()
@@ -90,24 +87,20 @@ class CurrentPlan:
             for name, other in self.pools.overlaps
         ]
 
-    def _decode(self, document: str) -> None:
-        decoded = read_documents({document: self._shared.contents.get(document, "")})
-        if document.startswith(POOL_PREFIX):
-            self._decoded_pools.pop(document.removeprefix(POOL_PREFIX), None)
-        else:
-            self._decoded_groups.pop(document.removeprefix(GROUP_PREFIX), None)
-        self._decoded_pools |= decoded.pool
-        self._decoded_groups |= decoded.group
+    def _decode[T](self, kind: Kind[T], decoded: dict[str, T], name: str) -> None:
+        decoded.pop(name, None)
+        if (entry := self._shared.of(kind).get(name)) is not None:
+            decoded[name] = entry
 
     def _note_news(self, news: list[DocumentVersion]) -> None:
-        names = [version.name.removeprefix(POOL_PREFIX) for version in news if version.name.startswith(POOL_PREFIX)]
-        has_others = any(version.name.startswith((GROUP_PREFIX, RANGE, ADDED)) for version in news)
+        names = POOLS.subjects(news)
+        has_others = any(kind.subjects(news) for kind in (GROUPS, CLOSED, ADDED))
         is_small = 0 < len(names) <= ONE_BY_ONE_MAX and not has_others
         if is_small and self.pools.change({name: self._decoded_pools.get(name) for name in names}):
             self.plan = replace(self.plan, pool=self.pools.all)
         elif names or has_others:
             self._set()
-        elif not all(version.name.startswith((*MANY, DHCP)) for version in news):
+        elif not all(version.name.startswith((*MANY, DHCP.prefix)) for version in news):
             self.plan = replace(self.plan)
 
     def _set(self) -> None:
@@ -120,8 +113,8 @@ class CurrentPlan:
         left_out = ((at, name) for name in self._contested for at, *_ in plan.group[name].placed)
         self.left_out_at = {at: name for at, name in left_out if at not in self.group_at}
         served = self.pools.with_dhcp()
-        self.pools.closed = read_closed(self._shared.live(RANGE))
-        self.pools.added = read_added(self._shared.live(ADDED))
+        self.pools.closed = by_range(sorted(self._shared.of(CLOSED).items()))
+        self.pools.added = by_range(self._shared.of(ADDED).items())
         self.pools.set(self.plan.pool, self.group_at)
         if served - self.pools.with_dhcp():
             self.store_had_dhcp()
@@ -137,7 +130,7 @@ class CurrentPlan:
         hosts = [name_of(version.writer) for version in self._shared.documents[name]]
         entry = name.removeprefix(WHOLE).replace("/", " ")
         advice = "compare with `ringipam export`, then `ringipam apply` the right plan"
-        if name.startswith(MACHINES):
+        if MACHINES.subject(name):
             advice = "see `ringipam machine list`, and repeat the right change"
         return (
             f"the {entry} was changed on {' and '.join(hosts)} at the same time, and the change of"

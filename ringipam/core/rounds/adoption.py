@@ -55,7 +55,7 @@ class Adoption(Part):
 
     def _is_restored(self, peer: str, targets: Sequence[str]) -> bool:
         """Whether the peer's host is back with its leases (S27). Those that it lacks now were released there."""
-        successor = self.shared.contents.get(f"{FORMER}{peer}", "")
+        successor = self.shared.of(FORMER).text(peer)
         return bool(successor) and not self._is_out(successor, targets)
 
     def without_leases(self, taken: Iterable[Segment], leased_here: Intervals, leased_twice: Intervals) -> Intervals:

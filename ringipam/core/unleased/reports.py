@@ -3,7 +3,7 @@
 from contextlib import suppress
 from hashlib import blake2b
 
-from ringipam.core.members.kinds import FURTHER, NEEDS, PLAN, TWICE
+from ringipam.core.members.kinds import NEEDS, PLAN, POOLS, TWICE, Kind
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.unleased.address_reports import LOST, OWN, read_needs, write_needs
 from ringipam.core.wire.gossip import DocumentVersion
@@ -11,6 +11,8 @@ from ringipam.errors import RequestError
 
 HERE = OWN, LOST
 """The uses of an address that is on a host now."""
+FURTHER = "/more"
+"""The suffix of a document with the addresses that a host has reported while it was on hold."""
 
 
 class Reports:
@@ -24,62 +26,58 @@ class Reports:
         """Each peer → its own addresses whose leases it has lost."""
         self.twice: dict[str, dict[int, str]] = {}
         """Peer → the addresses of machines that somebody else has on that peer's host."""
-        shared.follow(NEEDS, self._read_needs)
-        shared.follow(TWICE, self._read_twice)
+        shared.of(NEEDS).follow(self._read_needs)
+        shared.of(TWICE).follow(self._read_twice)
 
-    def tell(self, kind: str, content: str, *, is_on_hold: bool) -> bool:
+    def tell(self, kind: Kind[str], content: str, *, is_on_hold: bool) -> bool:
         """Change this host's document of the kind `NEEDS` or `TWICE`. Returns whether there was something to tell.
 
         A host on hold may have an old disk, and must not replace a newer document. So it tells further addresses in a
         second document, once it has heard a member.
         """
-        name, further = f"{kind}{self._me}", f"{kind}{self._me}{FURTHER}"
-        wanted = {name: content, further: ""}
+        documents, further = self._shared.of(kind), self._me + FURTHER
+        wanted = {self._me: content, further: ""}
         if is_on_hold:
-            told = read_needs(self._shared.contents.get(name, ""))
+            told = read_needs(documents.text(self._me))
             new = {
                 at: use
                 for at, use in read_needs(content).items()
                 if at not in told or (use in HERE and use != told[at])
             }
             wanted = {further: write_needs([new])} if self._shared.compared else {}
-        changes = {
-            document: text for document, text in wanted.items() if self._shared.contents.get(document, "") != text
-        }
+        has_news = any(documents.text(subject) != text for subject, text in wanted.items())
         with suppress(RequestError):  # there are too many names
-            self._shared.change(changes)
-        return bool(changes)
+            documents.update(wanted)
+        return has_news
 
-    def _addresses_in(self, name: str) -> dict[int, str]:
-        """The addresses in both documents of `tell`. `name` may be the name of either document."""
-        name = name.removesuffix(FURTHER)
-        told, further = (read_needs(self._shared.contents.get(document, "")) for document in (name, f"{name}{FURTHER}"))
+    def _addresses_of(self, kind: Kind[str], peer: str) -> dict[int, str]:
+        """The addresses in both documents of `tell`."""
+        told, further = (read_needs(self._shared.of(kind).text(peer + end)) for end in ("", FURTHER))
         return told | {at: use for at, use in further.items() if use == LOST or told.get(at) not in HERE}
 
     def of(self, peer: str) -> tuple[DocumentVersion, ...]:
         """The documents in which a peer reports the addresses that it needs itself."""
-        return tuple(
-            version for end in ("", FURTHER) for version in self._shared.documents.get(f"{NEEDS}{peer}{end}", ())
-        )
+        documents = self._shared.of(NEEDS)
+        return documents.versions(peer) + documents.versions(peer + FURTHER)
 
     def hash_for_start(self, peer: str) -> bytes:
         """A hash of the plan and of a peer's own addresses. b"" if there are too many names for hosts to agree."""
-        if self._shared.has_too_many(PLAN[0]) or self._shared.has_too_many(NEEDS):
+        if self._shared.has_too_many(POOLS.prefix) or self._shared.has_too_many(NEEDS.prefix):
             return b""
-        needs = [self._shared.contents.get(f"{NEEDS}{peer}{end}", "") for end in ("", FURTHER)]
+        needs = [self._shared.of(NEEDS).text(peer + end) for end in ("", FURTHER)]
         return blake2b(repr(needs).encode(), digest_size=8, key=self._shared.hash_of(PLAN)).digest()
 
-    def _read_needs(self, name: str) -> None:
-        peer = name.removeprefix(NEEDS).removesuffix(FURTHER)
-        needs = self._addresses_in(name)
+    def _read_needs(self, subject: str) -> None:
+        peer = subject.removesuffix(FURTHER)
+        needs = self._addresses_of(NEEDS, peer)
         self.lost[peer] = frozenset(at for at, use in needs.items() if use == LOST)
         self.needs[peer] = needs | dict.fromkeys(self.lost[peer], OWN)
         self.needs_changes += 1
         if not self.of(peer):  # the documents are forgotten
             del self.lost[peer], self.needs[peer]
 
-    def _read_twice(self, name: str) -> None:
-        peer = name.removeprefix(TWICE).removesuffix(FURTHER)
-        self.twice[peer] = self._addresses_in(name)
+    def _read_twice(self, subject: str) -> None:
+        peer = subject.removesuffix(FURTHER)
+        self.twice[peer] = self._addresses_of(TWICE, peer)
         if not self.twice[peer]:
             del self.twice[peer]

@@ -9,14 +9,13 @@ from contextlib import suppress
 from typing import override
 
 from ringipam.api.host import NoteRouter
+from ringipam.core.members.kinds import ROUTERS
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError
 from ringipam.model.address import address_text, parse_address
-
-ROUTER = "router/"
 
 
 class Routers(Part):
@@ -31,14 +30,14 @@ class Routers(Part):
 
     def _note(self, request: int, verb: NoteRouter) -> None:
         if verb.address not in self.unleased.routers:
-            self.shared.change({ROUTER + address_text(verb.address): "1"})
+            self.shared.of(ROUTERS).set(address_text(verb.address), "1")
         self.effects.reply(request, None)
 
     def _read(self, versions: Iterable[DocumentVersion]) -> None:
         routers = {}
         for version in versions:
-            if version.name.startswith(ROUTER):
+            if address := ROUTERS.subject(version.name):
                 with suppress(RequestError):  # no correct member writes such a name
-                    routers[parse_address(version.name.removeprefix(ROUTER))] = name_of(version.writer)
+                    routers[parse_address(address)] = name_of(version.writer)
         if routers:
             self.unleased.routers = routers | self.unleased.routers

@@ -14,11 +14,12 @@ from ringipam.core.durable import Stored
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.gossip.roster import position
 from ringipam.core.keys import TEXT, Key
+from ringipam.core.members.kinds import DHCP
 from ringipam.core.part import Messages, Part
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import CompareRegister, Members
 from ringipam.model.address import Cidr, Range
-from ringipam.model.machine import DHCP, read_subnets
+from ringipam.model.machine import read_subnets
 
 UNKNOWN = Key("dhcp unknown", TEXT)
 """`Notice.unknown`, written like the subnets of a server."""
@@ -35,7 +36,7 @@ class Notice(Part):
         self.unknown = set(read_subnets(UNKNOWN.read(stored.meta)))
         """The subnets that this host has published, and that some member may not know."""
         self.on_known: Callable[[], None] = lambda: None
-        self._document = f"{DHCP}{self.me}"
+        self._servers = self.shared.of(DHCP)
         self._informed: set[str] = set()
         self._salts: dict[bytes, str] = {}
         """The salt of a comparison → the informed member that was asked."""
@@ -55,7 +56,7 @@ class Notice(Part):
     def publish(self, subnets: Iterable[str]) -> None:
         """Tell the others that this host serves just these subnets."""
         known = [subnet for subnet in self.holders.machines.dhcp.get(self.me, ()) if subnet not in self.unknown]
-        self.shared.change({self._document: _content(subnets)})
+        self._servers.set(self.me, _content(subnets))
         served = self.holders.machines.dhcp[self.me]
         new = (subnet for subnet in served if not any(old.range.covers(subnet.range) for old in known))
         self._informed = set()
@@ -73,22 +74,20 @@ class Notice(Part):
         if not self.unknown:
             return
         self._timer.after(REPEAT_MS)
-        at = position(self._document)
+        at = position(DHCP.name(self.me))
         for peer in self.missing():
             if self.members.alive_ms(peer, self.effects.now) < BACK_MS:
                 continue
             if peer in self._informed:
                 self._compare(peer)
             else:
-                self.effects.send(
-                    peer, Members(members=(), spans=(), documents=self.shared.documents.get(self._document, ()))
-                )
+                self.effects.send(peer, Members(members=(), spans=(), documents=self._servers.versions(self.me)))
                 self.effects.send(peer, Members((), (Range(at, at + 1),)))  # it answers with what it has stored there
 
     def _answered(self, sender: str, message: Members) -> None:
         if not self.unknown or sender in self._informed:
             return
-        if set(message.documents).intersection(self.shared.documents.get(self._document, ())[:1]):
+        if set(message.documents).intersection(self._servers.versions(self.me)[:1]):
             self._informed.add(sender)
             self._compare(sender)
 

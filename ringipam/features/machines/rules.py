@@ -18,6 +18,7 @@ from ringipam.core.lasting.lasting import Lasting, after_all
 from ringipam.core.lasting.rules import NOT_COMPARED
 from ringipam.core.lasting.task import IsWanted, OnResult, always, caller_has_gone
 from ringipam.core.leases.allocator import Allocator
+from ringipam.core.members.kinds import MACHINES
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of
@@ -40,7 +41,7 @@ from ringipam.features.machines.requests import (
 )
 from ringipam.model.address import address_text
 from ringipam.model.lease import ENDING, GROUP, LAST_USE, MACHINE, USED_BY, USER, Lease, lasting_class, machine_id
-from ringipam.model.machine import MACHINES, Machine
+from ringipam.model.machine import Machine
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX
 from ringipam.model.public import NO_LABELS
 
@@ -96,7 +97,7 @@ class Machines(Part):
         return machine
 
     def _store(self, name: str, machine: Machine | None) -> None:
-        self.shared.change({f"{MACHINES}{name}": machine.document() if machine else ""})
+        self.shared.of(MACHINES).set(name, machine.document() if machine else "")
 
     def _put(self, request: int, verb: PutMachine) -> None:
         """Add a machine, or change the MAC address of its first interface, which keeps its addresses."""

@@ -2,12 +2,13 @@
 
 from shlex import quote
 
+from ringipam.core.members.kinds import NAME_SETS
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import NotFoundError, NotReadyError, RingIpamError
 from ringipam.features.names.requests import NameSetReport
-from ringipam.features.names.sets import KIND, NameSet, read_set
+from ringipam.features.names.sets import NameSet, read_set
 from ringipam.model.address import Range
 
 
@@ -16,19 +17,18 @@ class Catalogue:
         self._state = state
         self.sets: dict[str, NameSet] = {}
         """By name, in any state."""
-        self._read([name for name in state.shared.contents if name.startswith(KIND)])
+        self._read(list(state.shared.of(NAME_SETS)))
         state.shared.on_news.append(self._note_news)
 
     def _note_news(self, news: list[DocumentVersion]) -> None:
-        self._read([version.name for version in news if version.name.startswith(KIND)])
+        self._read(NAME_SETS.subjects(news))
 
-    def _read(self, documents: list[str]) -> None:
-        for document in documents:
-            name = document.removeprefix(KIND)
+    def _read(self, names: list[str]) -> None:
+        for name in names:
             self.sets.pop(name, None)
-            if name_set := read_set(name, self._state.shared.rivals(document)):
+            if name_set := read_set(name, self._state.shared.of(NAME_SETS).rivals(name)):
                 self.sets[name] = name_set
-        if documents:
+        if names:
             self.sets = dict(sorted(self.sets.items()))
             self._state.address_names.set(self._name_at, {name: name_set.span for name, name_set in self.sets.items()})
 

@@ -13,7 +13,6 @@ from ringipam.model.address import Cidr, Range, parse_subnet
 from ringipam.model.lease import BLOCK, Lease
 from ringipam.model.plan import Pool
 
-KIND = "names/"
 SETS_MAX = 64
 
 SetState = Literal["proposed", "active", "closed"]

@@ -4,11 +4,12 @@ from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 
 from ringipam.core.learning import check_has_learned, check_has_ring
+from ringipam.core.members.kinds import NETWORKS
 from ringipam.core.part import Part
 from ringipam.errors import FencedError
 from ringipam.features.networks.requests import NetworkReport
 from ringipam.model.address import Cidr
-from ringipam.model.networks import NETWORK, NEW, Network
+from ringipam.model.networks import NEW, Network
 from ringipam.model.plan import Plan, Pool
 
 IPV6 = ".v6"
@@ -32,12 +33,8 @@ def is_closed(text: str) -> bool:
     return f'"{NEW}"' in text
 
 
-def table_name(network: str) -> str:
-    return f"{NETWORK}/{network}"
-
-
 def table_documents(name: str, subnets: Sequence[Cidr]) -> dict[str, str]:
-    return Plan(tables={table_name(name): Network(tuple(map(str, subnets)))}).table_documents()
+    return Plan(tables={NETWORKS.name(name): Network(tuple(map(str, subnets)))}).table_documents()
 
 
 def report(part: Part, name: str, subnets: Sequence[Cidr]) -> NetworkReport:

@@ -12,20 +12,19 @@ from typing import override
 
 from ringipam.core.learning import OnceLearned
 from ringipam.core.leases.surveys import Survey
-from ringipam.core.members.kinds import UNAWARE
+from ringipam.core.members.kinds import DESCRIPTIONS, NETWORKS, POOLS, UNAWARE
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.plan.networks import CurrentNetworks
 from ringipam.core.waiting import Waiting
 from ringipam.errors import InUseError, NotFoundError, NotReadyError, RingIpamError
-from ringipam.features.networks.documents import check_may_change, ipv6_pool, is_closed, report, table_name
+from ringipam.features.networks.documents import check_may_change, ipv6_pool, is_closed, report
 from ringipam.features.networks.requests import ChangedNetworkReport, DeleteNetwork, FindNetwork, NetworkReport
 from ringipam.model.address import Cidr
 from ringipam.model.lease import for_details, holder_text, is_cni_gateway
 from ringipam.model.names import names_text
-from ringipam.model.networks import DOCUMENTS
-from ringipam.model.plan import ABOUT, POOL_PREFIX, table_prefixes
+from ringipam.model.plan import table_prefixes
 
 
 class Removing(Part):
@@ -57,7 +56,7 @@ class Removing(Part):
 
     def _closed_pools(self, network: str) -> list[str]:
         pools = network, ipv6_pool(network)
-        return [pool for pool in pools if is_closed(self.shared.contents.get(POOL_PREFIX + pool, ""))]
+        return [pool for pool in pools if is_closed(self.shared.of(POOLS).text(pool))]
 
     def _delete(self, request: int, verb: DeleteNetwork) -> None:
         subnets = self._subnets(verb.name)
@@ -73,7 +72,7 @@ class Removing(Part):
         """The writer of a closed pool may have opened it on the other side of a partition."""
         if (verb := self._waiting.open.get(request)) is None:
             return  # the caller has gone
-        writers = {self.shared.documents[POOL_PREFIX + pool][0].writer for pool in self._closed_pools(verb.name)}
+        writers = {self.shared.of(POOLS).versions(pool)[0].writer for pool in self._closed_pools(verb.name)}
         if silent := writers.intersection(found.unheard):
             self._waiting.answer(request, _refusal(DeleteNetwork(verb.name, self._titles(silent))))
         elif verb.name in self._networks(self.shared).subnets:
@@ -111,7 +110,7 @@ class Removing(Part):
         kept = [pool for pool in network.pools if pool in self.pools.all]
         warnings = [f"the pool {pool} stays, and its containers are no longer kept apart" for pool in kept]
         answer = ChangedNetworkReport(network, changed=True, warnings=warnings)
-        self._receipts.collect(POOL_PREFIX, deleted, partial(self._stored, request, answer), without=silent)
+        self._receipts.collect(POOLS, deleted, partial(self._stored, request, answer), without=silent)
 
     def _stored(self, request: int, answer: ChangedNetworkReport, found: Unconfirmed) -> None:
         if request in self._waiting.open:
@@ -120,20 +119,20 @@ class Removing(Part):
     def _delete_documents(self, network: NetworkReport, silent: frozenset[str]) -> list[str]:
         """Returns their names. The date lets the deletion win against a plan that was applied on a silent host."""
         name = network.name
-        documents = [table_name(name)]
+        documents = [NETWORKS.name(name)]
         for pool in (*self._own_pools(network), *self._closed_pools(name)):
-            documents += [POOL_PREFIX + pool, ABOUT + POOL_PREFIX + pool]
+            documents += [POOLS.name(pool), DESCRIPTIONS.name(POOLS.name(pool))]
         if silent:
-            self.shared.check_room([UNAWARE + name])
+            self.shared.check_room([UNAWARE.name(name)])
         deletions = {document: "" for document in documents if document in self.shared.contents}
         self.shared.change(deletions, is_dated=bool(silent))
         if network.subnets:
-            self._unaware.note(name, table_name(name), silent)
+            self._unaware.note(name, NETWORKS.name(name), silent)
         return list(deletions)
 
     def _own_pools(self, network: NetworkReport) -> list[str]:
         """The pools that a creation would have made, unless a tenant or a namespace names them."""
-        kinds = (kind for kind in table_prefixes() if kind not in DOCUMENTS)
+        kinds = (kind for kind in table_prefixes() if kind != NETWORKS.prefix)
         tables = [text for kind in kinds for name, text in self.shared.live(kind).items() if name.startswith(kind)]
         made = (pool for pool in network.pools if pool in (network.name, ipv6_pool(network.name)))
         return [pool for pool in made if not any(f'"{pool}"' in text for text in tables)]

@@ -11,15 +11,15 @@ often deletes a host together with the hosts that have its replicas.
 from contextlib import suppress
 from typing import override
 
-from msgspec import DecodeError, Struct, json
+from msgspec import Struct, json
 
+from ringipam.core.members.kinds import NODE_SLOTS, as_json
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.errors import RequestError
 from ringipam.features.nodes.requests import DeclareNode
 from ringipam.model.lease import is_made_by_hand
 
-SLOT = "node/"
 SLOTS_MAX = 1_500
 CHECK_MS = 1_000
 
@@ -36,6 +36,7 @@ class Declarations(Part):
     def __init__(self, peer: Peer) -> None:
         super().__init__(peer.state)
         self._told: DeclareNode | None = None
+        self._slots = self.shared.of(NODE_SLOTS.read_by(as_json(Declaration)))
 
     @override
     def verbs(self) -> Verbs:
@@ -54,34 +55,27 @@ class Declarations(Part):
 
     def all(self) -> dict[str, Declaration]:
         """Return the declaration of each member that has one."""
-        found = {peer: self._read(slot) for slot, peer in self._owners().items()}
+        found = {peer: self._slots.get(slot) for slot, peer in self._owners().items()}
         return {peer: declared for peer, declared in found.items() if declared is not None}
 
     def _owners(self) -> dict[str, str]:
         """Slot → its peer, for the slots that are not free."""
-        slots = (name for name in self.shared.contents if name.startswith(SLOT))
-        writers = ((slot, self.shared.documents[slot][0].writer) for slot in slots)
+        writers = ((slot, self._slots.versions(slot)[0].writer) for slot in self._slots)
         return {slot: peer for slot, peer in writers if not self.members.gone(peer)}
 
     def _own_slots(self) -> list[str]:
         return [slot for slot, peer in self._owners().items() if peer == self.me]
 
-    def _read(self, slot: str) -> Declaration | None:
-        try:
-            return json.decode(self.shared.contents[slot], type=Declaration)
-        except DecodeError:
-            return None
-
     def _publish(self) -> None:
         if self.history.on_hold:  # its leases may be incomplete, or it was removed and has no slot any more
             return
         slots = self._own_slots()
-        text = self._text(self._read(slots[0]) if slots else None)
+        text = self._text(self._slots.get(slots[0]) if slots else None)
         if text and not slots and (self.shared.compared or not self.members.others()):
             slots = self._free_slot()
         with suppress(RequestError):  # there are too many documents
-            self.shared.change({slot: text for slot in slots if self.shared.contents.get(slot) != text})
-        if text and self.shared.compared and not any(slot in self.shared.contents for slot in slots):
+            self._slots.update(dict.fromkeys(slots, text))
+        if text and self.shared.compared and not any(slot in self._slots for slot in slots):
             self.effects.warn(
                 "node slot", "there is no room to declare which Node this host is, so only an operator can remove it"
             )
@@ -100,7 +94,7 @@ class Declarations(Part):
     def _free_slot(self) -> list[str]:
         """Return one free slot, or none. The choice is random, as many hosts may start together."""
         taken = self._owners()
-        free = [slot for number in range(SLOTS_MAX) if (slot := f"{SLOT}{number}") not in taken]
-        used_before = [slot for slot in free if slot in self.shared.documents]
+        free = [slot for slot in map(str, range(SLOTS_MAX)) if slot not in taken]
+        used_before = [slot for slot in free if self._slots.versions(slot)]
         choices = used_before or free
         return [self.rng.pick(choices)] if choices else []

@@ -10,11 +10,11 @@ import trio
 
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll
 from ringipam.api.request import Answer, Verb
+from ringipam.core.members.kinds import KEEP_TABLES
 from ringipam.core.peer import Peer
 from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.features.pods.choices import is_by_ring
 from ringipam.features.pods.requests import ChooseKept, Chosen, NoteKept
-from ringipam.features.pods.tables import KEEP
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to
 from ringipam.model.address import address_text
@@ -43,7 +43,7 @@ class MayKeep:
     def __call__(self, peer: Peer) -> bool:
         if self._plan is not peer.planned.plan:
             self._plan = peer.planned.plan
-            self._has_table = bool(peer.shared.live(f"{KEEP}/"))
+            self._has_table = bool(peer.shared.of(KEEP_TABLES))
         return self._has_table or not peer.state.knows_documents()
 
 

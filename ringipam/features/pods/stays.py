@@ -4,21 +4,20 @@ They are named after addresses, as a deleted document can stay for long and name
 """
 
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from json import dumps
 from typing import Annotated
 
-from msgspec import DecodeError, Meta, Struct, json, to_builtins
+from msgspec import Meta, Struct, to_builtins
 
-from ringipam.core.members.kinds import STAYS
+from ringipam.core.members.kinds import KEEP_TABLES, NAMESPACE_TABLES, STAYS, as_json
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.plan.current import CurrentPlan
 from ringipam.errors import RequestError
-from ringipam.features.pods.tables import KEEP, NAMESPACES, Keep, Namespaces, best_match
+from ringipam.features.pods.tables import Keep, Namespaces, best_match
 from ringipam.model.address import address_text, parse_address
 from ringipam.model.attachment import INTERFACE, NAMESPACE, NETWORK, POD, SET
 from ringipam.model.lease import LABEL_LENGTH_MAX, Lease
-from ringipam.model.plan import DOCUMENT_LENGTH_MAX, POOL_PREFIX, WHOLE, read_table
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX, KEEP, NAMESPACES, POOL_PREFIX, WHOLE, read_table
 
 SERVICE = "ringipam.service"
 """The label of a lease whose address is kept. It has the name of the service."""
@@ -75,6 +74,7 @@ class Stays:
 
     def __init__(self, shared: SharedDocuments, planned: CurrentPlan) -> None:
         self._shared = shared
+        self._documents = shared.of(STAYS.read_by(as_json(Stay)))
         self._planned = planned
         self.all: dict[int, Stay] = {}
         """By address, with the forgotten ones."""
@@ -87,29 +87,29 @@ class Stays:
         """Take note of changed documents, and withhold the kept addresses."""
         has_tables = has_moved = False
         for name in names:
-            if name.startswith(STAYS):
-                has_moved |= self._read_stay(name)
-            has_tables |= name.startswith((f"{KEEP}/", f"{NAMESPACES}/", WHOLE, POOL_PREFIX))
+            if subject := STAYS.subject(name):
+                has_moved |= self._read_stay(subject)
+            has_tables |= name.startswith((KEEP_TABLES.prefix, NAMESPACE_TABLES.prefix, WHOLE, POOL_PREFIX))
         if has_tables:
-            is_any = self._shared.live(f"{KEEP}/") or self._shared.live(f"{NAMESPACES}/")
+            is_any = self._shared.of(KEEP_TABLES) or self._shared.of(NAMESPACE_TABLES)
             contents = self._shared.contents if is_any else {}  # each new network comes by here
             self.keep = list(read_table(contents, KEEP, Keep).values())
             self.namespaces = list(read_table(contents, NAMESPACES, Namespaces).values())
         if has_moved:
             self._planned.withhold({at: stay.service.name for at, stay in self.all.items() if not stay.is_forgotten})
 
-    def _read_stay(self, name: str) -> bool:
+    def _read_stay(self, subject: str) -> bool:
         """Returns whether the address is now kept for another service than before, or for none."""
         try:
-            address = parse_address(name.removeprefix(STAYS))
+            address = parse_address(subject)
         except RequestError:
             return False
-        if name != document_name(address):  # nobody would ever delete it
+        if subject != address_text(address):  # nobody would ever delete it
             return False
         before = self.kept_for(address)
         self.all.pop(address, None)
-        with suppress(DecodeError):  # it was deleted
-            self.all[address] = json.decode(self._shared.contents.get(name, ""), type=Stay)
+        if (stay := self._documents.get(subject)) is not None:
+            self.all[address] = stay
         after = self.kept_for(address)
         if before is not None:
             self._addresses[before].discard(address)
@@ -142,4 +142,4 @@ class Stays:
 
 
 def document_name(address: int) -> str:
-    return STAYS + address_text(address)
+    return STAYS.name(address_text(address))

@@ -8,10 +8,9 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from ringipam.errors import RequestError
-from ringipam.model.plan import POOL_PREFIX, Plan, Shortening, Table, read_documents
+from ringipam.model.plan import KEEP, NAMESPACES, POOL_PREFIX, Plan, Shortening, Table, read_documents
 from ringipam.model.text import probably_meant, typed
 
-KEEP, NAMESPACES = "keep", "namespaces"
 ENTRIES_MAX = 100
 POOLS_MAX = 16
 """An ADD tries one pool after the other, and has a minute."""

@@ -7,6 +7,7 @@ from typing import override
 from ringipam.core.durable import Stored
 from ringipam.core.learning import check_has_learned, check_has_ring
 from ringipam.core.leases.surveys import Survey
+from ringipam.core.members.kinds import CLOSED
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
@@ -23,7 +24,7 @@ from ringipam.features.retiring.requests import (
     SurveyRange,
 )
 from ringipam.model.address import Cidr
-from ringipam.model.closed import DRAINING, RANGE, RETIRED
+from ringipam.model.closed import DRAINING, RETIRED
 
 
 def add_parts(peer: Peer, stored: Stored) -> None:
@@ -37,7 +38,7 @@ class RangeStates(Part):
         self._receipts = peer.receipts
         self._surveys = peer.surveys
         self._names = peer.state.address_names
-        peer.receipts.kinds.add(RANGE)
+        self._closed = self.shared.of(CLOSED)
         self._marks: Waiting[MarkRange] = Waiting(peer.state)
         self._surveying: Waiting[None] = Waiting(peer.state)
         self._shows: Waiting[Cidr] = Waiting(peer.state, self._planned)
@@ -74,13 +75,12 @@ class RangeStates(Part):
             raise RequestError(text, already_done=True)
         if verb.state is not None and verb.range not in self.pools.closed:
             self._check_not_last(verb.range)
-        name = f"{RANGE}{verb.range}"
         content = verb.state or ""
-        if not verb.dry_run and (self.shared.rivals(name) or [""]) != [content]:
-            self.shared.change({name: content})
+        if not verb.dry_run and (self._closed.rivals(verb.range) or [""]) != [content]:
+            self._closed.set(verb.range, content)
         self._marks.add(request, verb)
-        to_store = () if verb.dry_run else (name,)
-        self._receipts.collect(RANGE, to_store, partial(self._marked, request, verb))
+        to_store = () if verb.dry_run else (CLOSED.name(verb.range),)
+        self._receipts.collect(CLOSED, to_store, partial(self._marked, request, verb))
 
     def _marked(self, request: int, verb: MarkRange, unconfirmed: Unconfirmed) -> None:
         report = RangeStateReport(
@@ -114,7 +114,7 @@ class RangeStates(Part):
     @override
     def warnings(self) -> Iterator[str]:
         for whole in self.ranges.all:
-            if len(self.shared.rivals(f"{RANGE}{whole}")) > 1:
+            if len(self._closed.rivals(whole)) > 1:
                 yield (
                     f"two operators have changed the range {whole} at the same time, and it is {self._state(whole)}."
                     " Decide which state is right. Then repeat `ringipam range drain`, `retire` or `restore`"

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.durable import Stored
+from ringipam.core.members.kinds import ADDED, NETWORKS, ROUTED, TUNNELS
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.plan.networks import CurrentNetworks
@@ -18,15 +19,13 @@ from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.core.wire.members import Member, Standing
 from ringipam.features.routes.prefixes import Stretch
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner, TunnelHost, WantedTunnels
-from ringipam.features.routes.switch import ATTEMPT, SWITCH, TunnelSwitch, is_withholding, state_of, tunnel_of
-from ringipam.features.routes.unused import ROUTED, UnusedRanges
+from ringipam.features.routes.switch import SWITCH, TunnelSwitch, is_withholding, state_of, tunnel_of
+from ringipam.features.routes.unused import UnusedRanges
 from ringipam.features.routes.view import View, parts_within
 from ringipam.model.address import Cidr, Range, prefixes_of
 from ringipam.model.lease import BLOCK, CONTAINER, GROUP, is_gateway_id
-from ringipam.model.networks import DOCUMENTS
-from ringipam.model.preference import ADDED
 
-FOLLOWED = SWITCH, ATTEMPT, ADDED, ROUTED, *DOCUMENTS
+FOLLOWED = TUNNELS.prefix, ADDED.prefix, ROUTED.prefix, NETWORKS.prefix
 """The documents on which the answer depends, beside the pools and groups."""
 
 
@@ -41,7 +40,7 @@ def route_inputs(peer: Peer) -> object:
     state, shared = peer.state, peer.shared
     planned = peer.planned
     leases_matter = state.settings.excluded or planned.pools.all or planned.group_at or planned.pools.retired
-    has_unused_range = any(f"{ROUTED}{whole}" not in shared.contents for whole in state.ranges.later)
+    has_unused_range = any(whole not in shared.of(ROUTED) for whole in state.ranges.later)
     return (
         state.possession.ring_changes,
         state.members.route_changes,

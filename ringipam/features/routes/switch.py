@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import override
 
 from ringipam.core.learning import OnceLearned, check_has_learned, check_has_ring
+from ringipam.core.members.kinds import TUNNELS
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.part import Part, Verbs
@@ -37,8 +38,7 @@ from ringipam.model.lease import is_tunnel_address
 from ringipam.model.names import names_text
 from ringipam.model.paths import ADVERTISE, against_tunnels
 
-KIND = "tunnels/"
-SWITCH, ATTEMPT = f"{KIND}state", f"{KIND}attempt"
+SWITCH, ATTEMPT = TUNNELS.name("state"), TUNNELS.name("attempt")
 LOOK_MS = 200
 NAMED_MAX = 4
 
@@ -87,7 +87,6 @@ class TunnelSwitch(Part):
         self._election = peer.election
         self._receipts = peer.receipts
         self._releases = peer.releases
-        peer.receipts.kinds.add(KIND)
         self._switch_once_learned = OnceLearned(peer.state, self._switch)
         self._attempt: _Attempt | None = None
         self._switching_on: Waiting[None] = Waiting(peer.state)
@@ -171,7 +170,7 @@ class TunnelSwitch(Part):
             self._switching_on.add(request, None)
             if self._attempt is None:
                 attempt = self._attempt = _Attempt(verb, self.effects.now + verb.timeout_ms)
-                self._receipts.collect(KIND, (), lambda found: self._try(attempt, found))
+                self._receipts.collect(TUNNELS, (), lambda found: self._try(attempt, found))
 
     def _write(self, content: str) -> bool:
         """Returns whether the switch said something else. A new version also ends a dispute of two operators."""
@@ -190,7 +189,7 @@ class TunnelSwitch(Part):
         was_withholding = is_withholding(self.settings, self.shared)
         has_changed = self._write("") or was_withholding
         self._switching_off.add(request, None)
-        self._receipts.collect(KIND, (SWITCH, ATTEMPT), answer)
+        self._receipts.collect(TUNNELS, (SWITCH, ATTEMPT), answer)
 
     def _try(self, attempt: _Attempt, found: Unconfirmed) -> None:
         attempt.unconfirmed = [found.reason()] if found.hosts else []

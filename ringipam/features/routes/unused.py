@@ -8,15 +8,14 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import override
 
+from ringipam.core.members.kinds import ADDED, ROUTED
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr
-from ringipam.model.preference import ADDED
 
-ROUTED = "routed/"
 CHECK_MS = 5_000
 """How often a host looks for leases if nobody asks it for routes."""
 
@@ -33,7 +32,7 @@ class UnusedRanges(Part):
 
     def _heard(self, news: list[DocumentVersion]) -> None:
         """A range that is being added can have leases already, such as those by routes."""
-        if any(version.name.startswith(ADDED) for version in news):
+        if ADDED.subjects(news):
             self._soon.within(0)
 
     def all(self) -> list[Cidr]:
@@ -46,7 +45,7 @@ class UnusedRanges(Part):
             lans = [pool.subnet.range for pool in self.pools.special.values() if pool.announce or not pool.managed]
             if any(self.holders.leases_within(*span) for span in difference([whole.range], lans)):
                 with suppress(RequestError):  # there are too many documents
-                    self.shared.change({f"{ROUTED}{whole}": "1"})
+                    self.shared.of(ROUTED).set(whole, "1")
 
     def _unannounced(self, added: Iterable[Cidr]) -> list[Cidr]:
-        return [whole for whole in added if f"{ROUTED}{whole}" not in self.shared.contents]
+        return [whole for whole in added if whole not in self.shared.of(ROUTED)]

@@ -8,10 +8,10 @@ last piece. So the host then asks the members for the hash of their tokens, unti
 
 from typing import override
 
+from ringipam.core.members.kinds import TOKENS
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
-from ringipam.model.plan import TOKEN
 
 AGAIN_MS = 250
 DIFFERENCES_MAX = 40
@@ -21,7 +21,7 @@ DIFFERENCES_MAX = 40
 def may_miss_revocations(peer: Peer) -> bool:
     """Whether this host has other members but has not caught up with them since its start, or is no member any more."""
     members = peer.state.members
-    has_caught_up = peer.shared.compared and TOKEN not in peer.receipts.doubted
+    has_caught_up = peer.shared.compared and TOKENS not in peer.receipts.doubted
     return members.gone(peer.state.me) or (not has_caught_up and bool(members.others()))
 
 
@@ -31,17 +31,17 @@ class CatchingUp(Part):
         self._receipts = peer.receipts
         self._asking = self.timers.new(self._ask)
         self._differences = 0
-        if self.members.others() and any(name.startswith(TOKEN) for name in self.shared.contents):
-            self._receipts.doubted.add(TOKEN)
+        if self.members.others() and self.shared.of(TOKENS):
+            self._receipts.doubted.add(TOKENS)
 
     @override
     def enter(self) -> None:
-        if TOKEN in self._receipts.doubted:
+        if TOKENS in self._receipts.doubted:
             self._asking.within()
 
     def _ask(self) -> None:
         if self.shared.compared or not self.members.others():
-            self._receipts.collect(TOKEN, (), self._answered)
+            self._receipts.collect(TOKENS, (), self._answered)
         else:
             self._asking.after(AGAIN_MS)
 
@@ -53,4 +53,4 @@ class CatchingUp(Part):
         if is_unheard or (unconfirmed.different and self._differences < DIFFERENCES_MAX):
             self._asking.after(AGAIN_MS)
         else:
-            self._receipts.doubted.discard(TOKEN)
+            self._receipts.doubted.discard(TOKENS)

@@ -5,16 +5,15 @@ the disk. That is harmless: nobody has a secret before its token is stored, and 
 """
 
 import re
-from collections.abc import Mapping
 from hmac import compare_digest
 
+from ringipam.core.members.shared import View
 from ringipam.core.peer import Peer
 from ringipam.features.tenants.catching_up import may_miss_revocations
 from ringipam.features.tenants.confinement import Confinement
-from ringipam.features.tenants.tables import Tenant, pools_of_tenants
-from ringipam.features.tenants.tokens import FORM, Token, digest, read_token
-from ringipam.model.apart import TENANT
-from ringipam.model.plan import TOKEN, read_table
+from ringipam.features.tenants.documents import STORED_TOKENS, read_token, tenants_in
+from ringipam.features.tenants.tables import pools_of_tenants
+from ringipam.features.tenants.tokens import FORM, Token, digest
 from ringipam.server.callers import Caller
 
 SHARED_TOKEN = re.compile(FORM)
@@ -22,25 +21,22 @@ SHARED_TOKEN = re.compile(FORM)
 
 class Directory:
     def __init__(self) -> None:
-        self._contents: Mapping[str, str] = {}
+        self._tokens: View[Token] | None = None
         self._plan: object = None
         self._tenants: dict[str, Confinement] = {}
 
     def is_outdated(self, peer: Peer) -> bool:
         """Read the documents of a peer, and return whether they may lack a revocation. Call it before `find`."""
-        shared = peer.shared
-        self._contents = shared.contents
+        self._tokens = peer.shared.of(STORED_TOKENS)
         if self._plan is not peer.planned.plan:
             self._plan = peer.planned.plan
-            found = pools_of_tenants(
-                read_table(shared.live(f"{TENANT}/"), TENANT, Tenant), peer.planned.plan.pool, peer.ranges
-            )
+            found = pools_of_tenants(tenants_in(peer.shared), peer.planned.plan.pool, peer.ranges)
             self._tenants = {name: Confinement(name, pools) for name, pools in found.items()}
         return may_miss_revocations(peer)
 
     def token(self, token_id: str, secret: str) -> Token | None:
         """Return the token with these parts, also if it has expired."""
-        token = read_token(self._contents, TOKEN + token_id)
+        token = None if self._tokens is None else read_token(self._tokens, token_id)
         if token is None or not compare_digest(digest(bytes.fromhex(secret)), token.sha256):
             return None
         return token

@@ -9,12 +9,14 @@ from msgspec import json
 from ringipam.api.request import Verb
 from ringipam.core.durable import Stored
 from ringipam.core.learning import check_has_ring, check_is_known
+from ringipam.core.members.kinds import TENANTS, TOKENS
 from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.waiting import Waiting
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.tenants.catching_up import CatchingUp, may_miss_revocations
+from ringipam.features.tenants.documents import GENERATION, STORED_TOKENS, generation_of, read_token, tenants_in
 from ringipam.features.tenants.requests import (
     AddToken,
     RevokedReport,
@@ -26,10 +28,10 @@ from ringipam.features.tenants.requests import (
     StoreToken,
 )
 from ringipam.features.tenants.tables import Tenant, withheld
-from ringipam.features.tenants.tokens import GENERATION, Token, generation_of, read_token, stored_token
+from ringipam.features.tenants.tokens import Token
 from ringipam.model.apart import TENANT
 from ringipam.model.names import names_text
-from ringipam.model.plan import TOKEN, Plan, read_table
+from ringipam.model.plan import Plan
 from ringipam.model.text import probably_meant
 from ringipam.model.times import timestamp_text
 
@@ -50,7 +52,8 @@ class Tokens(Part):
         self._peer = peer
         self._revoking: Waiting[None] = Waiting(peer.state)
         self._showing: Waiting[None] = Waiting(peer.state)
-        peer.receipts.kinds.add(TOKEN)
+        self._stored = self.shared.of(STORED_TOKENS)
+        self._tenants = self.shared.of(TENANTS)
         peer.planner.consequences.append(self._end_with_tenants)
         peer.forgetting.on_agreed.append(self._end_generations)
 
@@ -69,29 +72,24 @@ class Tokens(Part):
 
         Release 0.6 has left such tokens on disk. So they also end when the name of a deleted tenant is used again.
         """
-        contents = self.shared.contents
-        tenants = {
-            name.removeprefix(f"{TENANT}/")
-            for name, text in changed.items()
-            if name.startswith(f"{TENANT}/") and not (text and name in contents)
-        }
+        planned = {TENANTS.subject(name): text for name, text in changed.items()}
+        tenants = {tenant for tenant, text in planned.items() if tenant and not (text and tenant in self._tenants)}
         if not tenants:
             return {}
-        tokens = ((name, stored_token(contents, name)) for name in self.shared.live(TOKEN))
-        theirs = {name: token.tenant for name, token in tokens if token and token.tenant and token.tenant in tenants}
-        revoked = {name: tenant for name, tenant in theirs.items() if not self._may_precede(name, tenant)}
-        ended = {tenant for tenant in tenants if f"{TENANT}/{tenant}" in self.shared.documents}.union(revoked.values())
+        theirs = {key: token.tenant for key, token in self._stored.items() if token.tenant and token.tenant in tenants}
+        revoked = {key: tenant for key, tenant in theirs.items() if not self._may_precede(key, tenant)}
+        ended = set(filter(self._tenants.versions, tenants)).union(revoked.values())
         generations = {GENERATION + tenant: str(self._next_generation(tenant)) for tenant in sorted(ended)}
-        return dict.fromkeys(revoked, "") | generations
+        return {TOKENS.name(subject): text for subject, text in (dict.fromkeys(revoked, "") | generations).items()}
 
-    def _may_precede(self, token: str, tenant: str) -> bool:
+    def _may_precede(self, token_id: str, tenant: str) -> bool:
         """Whether a token may have arrived before its tenant. Up to the floor, the tenant is a forgotten one."""
-        is_recent = self.shared.documents[token][0].number > self.shared.floor.number
-        return is_recent and f"{TENANT}/{tenant}" not in self.shared.documents
+        is_recent = self._stored.versions(token_id)[0].number > self.shared.floor.number
+        return is_recent and not self._tenants.versions(tenant)
 
     def _next_generation(self, tenant: str) -> int:
         """No generation exceeds the number of its document. So the promised floor covers the forgotten generations."""
-        return max(generation_of(self.shared.contents, tenant), self.shared.floor.promised) + 1
+        return max(generation_of(self._stored, tenant), self.shared.floor.promised) + 1
 
     def _end_generations(self, floor_before: int) -> None:
         """Delete the tokens that have ended with their tenants, and the generations that end no token any more.
@@ -99,18 +97,16 @@ class Tokens(Part):
         Every member knew a generation up to `floor_before` when it promised the new floor. So the new floor covers all
         tokens of earlier generations, and no member has one that this host lacks.
         """
-        contents = self.shared.contents
-        tokens = ((name, stored_token(contents, name)) for name in self.shared.live(TOKEN))
-        ended = {name: token.tenant for name, token in tokens if token and read_token(contents, name) is None}
-        needed = {*ended.values(), *(name.removeprefix(f"{TENANT}/") for name in self.shared.live(f"{TENANT}/"))}
+        ended = {key: token.tenant for key, token in self._stored.items() if read_token(self._stored, key) is None}
+        needed = {*ended.values(), *self._tenants}
         unneeded = [
-            name
-            for name in self.shared.live(TOKEN)
-            if name.startswith(GENERATION)
-            and name.removeprefix(GENERATION) not in needed
-            and self.shared.documents[name][0].number <= floor_before
+            subject
+            for subject in self._stored
+            if subject.startswith(GENERATION)
+            and subject.removeprefix(GENERATION) not in needed
+            and self._stored.versions(subject)[0].number <= floor_before
         ]
-        self.shared.change(dict.fromkeys((*ended, *unneeded), ""))
+        self._stored.update(dict.fromkeys((*ended, *unneeded), ""))
 
     def _check_may_change(self) -> None:
         if self.history.fenced:
@@ -119,32 +115,32 @@ class Tokens(Part):
             raise NotReadyError("this host is no longer a member: change tokens on another one")
 
     def _store(self, request: int, verb: StoreToken) -> None:
-        wanted, name = verb.wanted, TOKEN + verb.id
+        wanted = verb.wanted
         self._check_may_change()
         check_has_ring(self)
         check_is_known(self)
-        if wanted.tenant is not None and f"{TENANT}/{wanted.tenant}" not in self.shared.contents:
-            known = read_table(self.shared.live(f"{TENANT}/"), TENANT, Tenant)
+        if wanted.tenant is not None and wanted.tenant not in self._tenants:
+            known = tenants_in(self.shared)
             advice = probably_meant(wanted.tenant, known) if known else "add it to the plan with `ringipam apply`"
             raise NotFoundError(f"there is no tenant {wanted.tenant!r}: {advice}")
         self._check_room()
-        if name in self.shared.documents:
+        if self._stored.versions(verb.id):
             raise NotReadyError("the id that was drawn is taken: try again")
         now_s = int(self.effects.date().timestamp())
         expires = None if wanted.expires_in is None else now_s + round(wanted.expires_in)
-        generation = generation_of(self.shared.contents, wanted.tenant)
+        generation = generation_of(self._stored, wanted.tenant)
         token = Token(wanted.name, wanted.role, verb.sha256, now_s, expires, wanted.tenant, generation)
-        self.shared.change({name: json.encode(token).decode()})
+        self._stored.set(verb.id, json.encode(token).decode())
         self.effects.reply(request, self._report(verb.id, token))
 
     def _check_room(self) -> None:
         if len(self.shared.documents) >= TOKENS_MAX:
-            if len(self.shared.of_kind(TOKEN)) >= EVER_MAX:
+            if len(self._stored) + self.shared.deleted(TOKENS.prefix) >= EVER_MAX:
                 raise RequestError(
                     f"there are {EVER_MAX:,} tokens with the revoked ones, which is the limit. Revoked tokens are"
                     " forgotten once every member answers: see `ringipam peers`"
                 )
-            if sum(not name.startswith(GENERATION) for name in self.shared.live(TOKEN)) >= TOKENS_MAX:
+            if sum(not subject.startswith(GENERATION) for subject in self._stored) >= TOKENS_MAX:
                 raise RequestError(
                     f"there are {TOKENS_MAX:,} tokens, which is the limit: revoke expired or unused ones"
                 )
@@ -152,7 +148,7 @@ class Tokens(Part):
     def _show(self, request: int, verb: ShowTokens) -> None:
         if verb.confirmed:
             self._showing.add(request, None)
-            self._peer.receipts.collect(TOKEN, (), partial(self._compared, request))
+            self._peer.receipts.collect(TOKENS, (), partial(self._compared, request))
         else:
             self.effects.reply(request, self._tokens())
 
@@ -164,9 +160,7 @@ class Tokens(Part):
             self._showing.answer(request, self._tokens())
 
     def _tokens(self) -> SharedTokensReport:
-        contents = self.shared.contents
-        tokens = ((name, read_token(contents, name)) for name in contents if name.startswith(TOKEN))
-        rows = [self._report(name.removeprefix(TOKEN), token) for name, token in tokens if token is not None]
+        rows = [self._report(key, token) for key in self._stored if (token := read_token(self._stored, key))]
         rows.sort(key=lambda row: (row.tenant or "", row.name, row.created, row.id))
         return SharedTokensReport(rows)
 
@@ -177,16 +171,14 @@ class Tokens(Part):
         return SharedTokenReport(token_id, token.name, token.role, token.tenant, created, expires, has_expired)
 
     def _revoke(self, request: int, verb: RevokeToken) -> None:
-        name = TOKEN + verb.id
         self._check_may_change()
-        if name not in self.shared.documents:
+        if not self._stored.versions(verb.id):
             if may_miss_revocations(self._peer):
                 raise NotReadyError(f"this host has not heard from the others yet, and knows no token {verb.id}")
             raise NotFoundError(f"this host knows no token {verb.id}: see `ringipam token list`")
-        if name in self.shared.contents:
-            self.shared.change({name: ""})
+        self._stored.update({verb.id: ""})
         self._revoking.add(request, None)
-        self._peer.receipts.collect(TOKEN, [name], partial(self._confirmed, request, verb.id))
+        self._peer.receipts.collect(TOKENS, [TOKENS.name(verb.id)], partial(self._confirmed, request, verb.id))
 
     def _confirmed(self, request: int, token_id: str, unconfirmed: Unconfirmed) -> None:
         if unconfirmed.hosts:
@@ -212,7 +204,7 @@ class Tenants(Part):
     def warnings(self) -> list[str]:
         if self._warned_for is not self.planned.plan:
             self._warned_for = self.planned.plan
-            tenants = read_table(self.shared.live(f"{TENANT}/"), TENANT, Tenant)
+            tenants = tenants_in(self.shared)
             self._warnings = [
                 f"the tenant {tenant} cannot use the pool {pool}, which {reason}: correct that with `ringipam apply`"
                 for tenant, pool, reason in withheld(tenants, self.planned.plan.pool, self.ranges.all)

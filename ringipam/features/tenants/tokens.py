@@ -9,18 +9,13 @@ have deleted those tokens, the generation is deleted too.
 """
 
 import re
-from collections.abc import Mapping
 from hashlib import sha256
 from typing import Annotated, Literal
 
-from msgspec import DecodeError, Meta, Struct, json
-
-from ringipam.model.plan import TOKEN
+from msgspec import Meta, Struct
 
 Role = Literal["read", "allocate", "admin"]
 
-GENERATION = f"{TOKEN}generation/"
-"""Before a tenant's name. As a kind of `TOKEN`, a host that was off catches up with it before it accepts a token."""
 ID_BYTES, SECRET_BYTES = 6, 32
 ID = f"[0-9a-f]{{{2 * ID_BYTES}}}"
 FORM = f"ringipam_({ID})_([0-9a-f]{{{2 * SECRET_BYTES}}})"
@@ -57,22 +52,3 @@ def digest(secret: bytes) -> str:
 def without_secrets(text: str) -> str:
     """Return a text in which each token is cut off after its id."""
     return re.sub(f"(ringipam_{ID}_)[0-9a-f]+", r"\1", text) if "ringipam_" in text else text
-
-
-def generation_of(contents: Mapping[str, str], tenant: str | None) -> int:
-    text = contents.get(GENERATION + tenant, "") if tenant else ""
-    return int(text) if text.isdecimal() else 0
-
-
-def read_token(contents: Mapping[str, str], name: str) -> Token | None:
-    """Return the token of a document; None if it has ended for good, or if this release does not understand it."""
-    token = stored_token(contents, name)
-    return token if token is not None and token.generation >= generation_of(contents, token.tenant) else None
-
-
-def stored_token(contents: Mapping[str, str], name: str) -> Token | None:
-    """Like `read_token`, but also return a token that has ended with its tenant."""
-    try:
-        return json.decode(contents.get(name, ""), type=Token)
-    except DecodeError:
-        return None

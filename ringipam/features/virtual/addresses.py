@@ -55,7 +55,7 @@ class VirtualAddresses(LastingHooks):
         for name, group in self.planned.plan.group.items():
             up = sorted(address_text(at) for at, *_ in group.placed if at in configured and self.ranges.of(at) is None)
             if up and not {group.mode, *up} <= {*self.unleased.searched(name)}:
-                self.shared.change({f"{SEARCHED}{name}": " ".join([group.mode, *up])})
+                self.shared.of(SEARCHED).set(name, " ".join([group.mode, *up]))
 
     def without_lease(self, name: str, group: Group) -> list[tuple[int, int]]:
         """The addresses inside the cluster's ranges whose lease is missing, or does not fit the group any more."""

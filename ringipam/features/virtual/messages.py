@@ -6,8 +6,7 @@ Hosts that want addresses send beats, voters answer them, and the voters can cha
 from itertools import accumulate, pairwise
 from typing import Annotated, NamedTuple
 
-from msgspec import DecodeError, json
-
+from ringipam.core.members.kinds import VOTER_SETS
 from ringipam.core.wire import limits
 from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.fields import Added, Body, Count, Hash, PeerId, Wide, message, record_of
@@ -19,7 +18,7 @@ from ringipam.features.virtual.requests import NEIGHBOURS_MAX, Neighbour
 SUPPORT_MS = 5_000
 """How long a voter supports a host after its latest beat, unless that asks for less. Other waits of voters are as
 long."""
-VOTERS = "voters/current"
+VOTERS = VOTER_SETS.name(VOTER_SETS.checked)
 """The name of the document with the current set of voters. Its number is that of the set."""
 VOTERS_MAX = 16
 GROUP_ADDRESSES_MAX = 4_000
@@ -46,14 +45,6 @@ class VoterSet(NamedTuple):
 
     number: Count
     members: VoterIds
-
-
-def read_voters(content: str) -> tuple[str, ...]:
-    """Return the members of a set from its document, or () if no correct member has written that."""
-    try:
-        return json.decode(content, type=tuple[str, ...])
-    except DecodeError:
-        return ()
 
 
 @message(54)

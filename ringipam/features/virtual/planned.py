@@ -19,5 +19,5 @@ class PlannedGroups(Part):
 
     def _read(self, request: int, _: ReadGroups) -> None:
         if (version := self.shared.hash_of((GROUP_PREFIX,))) != self._answer.version:
-            self._answer = GroupsOfPlan(version, read_documents(self.shared.contents).group)
+            self._answer = GroupsOfPlan(version, read_documents(self.shared.live(GROUP_PREFIX)).group)
         self.effects.reply_passing(request, self._answer)

@@ -2,6 +2,7 @@
 
 from typing import override
 
+from ringipam.core.members.kinds import DRAINED, GROUPS, PINNED
 from ringipam.core.members.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
@@ -9,7 +10,7 @@ from ringipam.core.state import State
 from ringipam.errors import NotFoundError, RequestError
 from ringipam.features.virtual.addresses import VirtualAddresses
 from ringipam.features.virtual.first_start import FirstStart
-from ringipam.features.virtual.groups import DRAINED, PINNED, Groups
+from ringipam.features.virtual.groups import Groups
 from ringipam.features.virtual.requests import (
     Drain,
     DrainedReport,
@@ -22,7 +23,7 @@ from ringipam.features.virtual.requests import (
 from ringipam.features.virtual.voters import Voters
 from ringipam.model.address import address_text
 from ringipam.model.lease import group_id
-from ringipam.model.plan import GROUP_PREFIX, Group, description_in
+from ringipam.model.plan import Group, description_in
 from ringipam.model.times import time_text
 
 
@@ -48,11 +49,11 @@ class GroupReports(Part):
             peers = [peer for peer in (self.me, *self._groups.others()) if name_of(peer) == host]
             if not any(self._groups.is_able(peer, verb.group, group) for peer in peers):
                 raise RequestError(f"{host} cannot take {verb.group} now: `ringipam groups` shows who can")
-        self.shared.change({f"{PINNED}{verb.group}": host})
+        self.shared.of(PINNED).set(verb.group, host)
         self.effects.reply(request, None)
 
     def _drain(self, request: int, verb: Drain) -> None:
-        self.shared.change({f"{DRAINED}{self.settings.name}": "1" if verb.on else ""})
+        self.shared.of(DRAINED).set(self.settings.name, "1" if verb.on else "")
         alone = []
         if verb.on:
             mine = filter(self._groups.has, self.planned.plan.group)
@@ -89,8 +90,8 @@ class GroupReports(Part):
             why=self._why(name, group, host, best),
             others=sorted(set(able) - {host}),
             problems=self._problems(name, group),
-            description=description_in(self.shared.contents, f"{GROUP_PREFIX}{name}"),
-            moved_to=self.shared.contents.get(f"{PINNED}{name}", ""),
+            description=description_in(self.shared.contents, GROUPS.name(name)),
+            moved_to=self._groups.pinned(name),
         )
 
     def _problems(self, name: str, group: Group) -> dict[str, str]:

@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from typing import override
 
 from ringipam.core.durable import Change, PutDocument, PutRegistration
+from ringipam.core.members.kinds import MACHINES
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import machine_id
-from ringipam.model.machine import MACHINES
 from sim.assembly import World
 from sim.checkers.base import Checker
 from sim.faults.fault import crash_for
@@ -107,5 +107,5 @@ def _lags(host: Host, mac: str) -> tuple[bool, bool]:
     name, stored = machine_with(mac), host.disk.durable
     held = (registration.lease for registration in stored.register.values() if registration.held)
     leases = (lease for lease in held if lease.id == machine_id(name))
-    versions = stored.documents.get(f"{MACHINES}{name}", ())
+    versions = stored.documents.get(MACHINES.name(name), ())
     return any(lease.mac != mac for lease in leases), any(mac not in version.content for version in versions)

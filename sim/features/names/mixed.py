@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from ringipam.api.leases import LeaseList, Release
 from ringipam.api.request import Verb
 from ringipam.core.durable import Change, PutDocument
+from ringipam.core.members.kinds import NAME_SETS
 from ringipam.core.rng import Rng
 from ringipam.errors import InUseError, NotFoundError, RequestError
 from ringipam.features.names.pattern import parse_pattern
 from ringipam.features.names.requests import AddNames, ClaimName, LeaseName, RemoveNames
-from ringipam.features.names.sets import KIND
 from ringipam.model.address import address_text
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
@@ -76,18 +76,20 @@ class NoNameIsHeldTwice(Checker):
 
     @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
-        documents = [change for change in changes if type(change) is PutDocument and change.name.startswith(KIND)]
+        documents = [
+            change for change in changes if type(change) is PutDocument and change.name.startswith(NAME_SETS.prefix)
+        ]
         for document in documents:
             if any(not first.content and first.writer == host.settings.peer for first in document.versions[:1]):
                 for told in self._told.values():
-                    if KIND + told["set"] == document.name and self._is_held(told):
+                    if NAME_SETS.name(told["set"]) == document.name and self._is_held(told):
                         self.fail(f"{host.name} deleted the set {told['set']}, but {_holder(told)} has {told['name']}")
         if documents:
             self._check_sets()
 
     def _check_sets(self) -> None:
         stored = (document for host in self.world.members() for document in host.disk.durable.documents.items())
-        contents = {(name, versions[0].content) for name, versions in stored if name.startswith(KIND)}
+        contents = {(name, versions[0].content) for name, versions in stored if name.startswith(NAME_SETS.prefix)}
         sets = [(name, json.decode(content)) for name, content in sorted(contents) if content]
         used = {(name, name_set["pattern"], name_set["cidr"]) for name, name_set in sets if name_set["was_active"]}
         for name in NAMES:
@@ -120,7 +122,7 @@ class _People:
     def _known_set(self, host: str) -> str:
         """Mostly a set that `names list` shows there."""
         documents = self._world.hosts[host].disk.durable.documents
-        known = [name for name in SETS if (versions := documents.get(KIND + name)) and versions[0].content]
+        known = [name for name in SETS if (versions := documents.get(NAME_SETS.name(name))) and versions[0].content]
         return self._rng.pick(known if known and self._rng.chance(900) else SETS)
 
     def _operate(self) -> None:

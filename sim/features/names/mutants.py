@@ -81,7 +81,7 @@ TESTED = (
         RULE,
         "old-survey-counts",
         "A removal goes on although the set has changed during its question.",
-        Edit(Changes._surveyed, "self.shared.hash_of((KIND,)) != confirmed", "False"),
+        Edit(Changes._surveyed, "self.shared.hash_of((NAME_SETS.prefix,)) != confirmed", "False"),
     ),
     caught_by_tests(
         RULE,

@@ -91,7 +91,7 @@ class NewNetworksAreApart(Checker):
         for name, made in self._made.items():
             unaware = [other for other in made.silent if not _has(other, name, made) and other.wanted]
             if unaware and _leases_in(host, made.subnets):
-                notes = " ".join(version.content for version in host.disk.durable.documents.get(UNAWARE + name, ()))
+                notes = " ".join(version.content for version in host.disk.durable.documents.get(UNAWARE.name(name), ()))
                 for other in unaware:
                     if other.settings.peer not in notes:
                         self.fail(f"{host.name} lets {other.name} into the network {name}, which {other.name} lacks")
@@ -99,7 +99,7 @@ class NewNetworksAreApart(Checker):
     @override
     def finished(self) -> None:
         for host in self.world.members():
-            for name in (name for name in host.disk.durable.documents if name.startswith(UNAWARE)):
+            for name in (name for name in host.disk.durable.documents if name.startswith(UNAWARE.prefix)):
                 if _content(host, name):
                     self.fail(f"all hosts are back, and {host.name} still has {name}: {_content(host, name)}")
             for name, made in self._made.items():

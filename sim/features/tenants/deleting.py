@@ -1,8 +1,8 @@
 """A program that adds and revokes tokens on all hosts, so that there are always deletions to forget."""
 
+from ringipam.core.members.kinds import TOKENS
 from ringipam.features.tenants.requests import AddToken, RevokeToken, StoreToken
 from ringipam.features.tenants.tokens import digest
-from ringipam.model.plan import TOKEN
 from sim.assembly import World
 
 PAUSE_MS = 100, 3_000
@@ -24,7 +24,7 @@ class Deleter:
     def _change(self) -> None:
         host = self._rng.pick(list(self._world.hosts.values()))
         token_id = f"{self._rng.below(IDS):012x}"
-        if host.peer is not None and TOKEN + token_id in host.peer.shared.contents:
+        if host.peer is not None and TOKENS.name(token_id) in host.peer.shared.contents:
             self._world.ask(host.name, RevokeToken(token_id))
         elif host.peer is not None:
             self._world.ask(host.name, StoreToken(AddToken("ci", "read"), token_id, digest(token_id.encode())))

@@ -52,7 +52,11 @@ TESTED = (
         "S37",
         "named-router-is-not-reported",
         "Other hosts do not learn of the gateway that a CNI network names.",
-        Edit(Routers._read, "if version.name.startswith(ROUTER):", "if version.writer == self.me:"),
+        Edit(
+            Routers._read,
+            "ROUTERS.subject(version.name):",
+            "version.writer == self.me and ROUTERS.subject(version.name):",
+        ),
     ),
     caught_by_tests(
         "S37",

@@ -139,7 +139,7 @@ def test_s36_a_user_keeps_the_address_if_the_first_host_returns_with_an_old_disk
     world.went_back(first, earlier, "restored")
     world.restart("h5")
     if restarts_again:
-        until(world, lambda: any(name.startswith(KEPT) for name in first.disk.durable.documents), 10_000)
+        until(world, lambda: any(name.startswith(KEPT.prefix) for name in first.disk.durable.documents), 10_000)
         restart(world, "h5")
     world.run_for(30_000)
 

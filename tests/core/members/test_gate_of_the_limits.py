@@ -16,7 +16,7 @@ from ringipam.model.plan import POOLS_MAX_BEFORE, Plan, Pool
 from sim.assembly import World
 
 RANGE = "10.32.0.0/16"
-NOTES = {f"note/{number}": "text" for number in range(DOCUMENTS_MAX_BEFORE + 1)}
+NOTES = {f"drained/{number}": "text" for number in range(DOCUMENTS_MAX_BEFORE + 1)}
 
 
 def plan_of(count: int) -> Apply:
@@ -48,7 +48,7 @@ def test_a_mixed_ring_without_a_floor_grows_past_both_limits(writer: str) -> Non
     until(world, lambda: stored(world, "pool/") == {POOLS_MAX_BEFORE + 1}, 10_000, 500)
     shared.change(NOTES)
 
-    until(world, lambda: stored(world, "note/") == {len(NOTES)}, 60_000, 500)
+    until(world, lambda: stored(world, "drained/") == {len(NOTES)}, 60_000, 500)
     assert all(floors(world))
     for host in world.hosts:
         assert len(answer(world, host, ShowPlan())["plan"]["pool"]) == POOLS_MAX_BEFORE + 1

@@ -4,15 +4,17 @@ from support.verbs import until
 from support.worlds import world_of
 
 from ringipam.core.events import DeadlinePassed
+from ringipam.core.members.kinds import DRAINED
 from ringipam.core.members.receipts import SILENT_MS, Unconfirmed
 from sim.assembly import World
 
-KIND, NAME = "motd/", "motd/text"
+KIND, NAME = DRAINED, DRAINED.name("h8")
+"""A kind that has no receipts unless a test adds it."""
 
 
 def acting(world: World, *hosts: str) -> World:
     for host in hosts:
-        world.hosts[host].peer.receipts.kinds.add(KIND)
+        world.hosts[host].peer.receipts.kinds.add(KIND.prefix)
     return world
 
 
@@ -47,7 +49,7 @@ def test_a_member_that_is_down_is_named_with_what_helps() -> None:
     assert found.reason() == "no answer from h3 (start it, or remove it with `ringipam remove-peer`)"
 
 
-def test_a_member_without_the_feature_does_not_count() -> None:
+def test_a_member_that_does_not_act_on_the_kind_does_not_count() -> None:
     world = acting(world_of(3, checked=False), "h1", "h2")
     write(world, "h1", NAME, "hello")
 
@@ -63,5 +65,5 @@ def test_a_member_that_has_a_later_version_or_further_documents_is_named() -> No
     assert "h2" in collect(world, "h1").hosts
 
     world.run_for(5_000)
-    world.hosts["h3"].peer.shared._keep("motd/other", world.hosts["h3"].peer.shared.documents[NAME])
+    world.hosts["h3"].peer.shared._keep(KIND.name("h9"), world.hosts["h3"].peer.shared.documents[NAME])
     assert collect(world, "h1") == Unconfirmed(different=("h3",))

@@ -12,6 +12,7 @@ from support.worlds import with_old_host
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.views import ShowPeers, ShowStatus
 from ringipam.core.events import Close, Effect, LinkUp, Log, NotUnderstood, Received, Send
+from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN
 from ringipam.core.wire.links import Hello, Refused
 from ringipam.errors import PeerError
@@ -164,7 +165,7 @@ def test_peers_names_the_release_of_a_host_without_a_link() -> None:
 
 def test_a_stored_note_about_a_host_of_release_0_3_is_harmless() -> None:
     solo = ring_of_one()
-    solo.peer.shared.change({f"older/{PEER}": "1"})
+    solo.peer.shared.learn([DocumentVersion(f"older/{PEER}", 1, PEER, "1")], PEER)
     solo.answer(Apply(Plan({"pods": Pool("10.0.0.128/25")})))
 
     solo.restart()

@@ -11,7 +11,7 @@ from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.features.routes.requests import FindRoutes
 from ringipam.model.address import parse_cidr
 from ringipam.model.plan import Plan, Pool
-from ringipam.model.preference import Added, by_preference, read_added
+from ringipam.model.preference import Added, by_preference
 from sim.assembly import World
 
 OLD, OFFICE = "10.0.0.0/26", "9.0.0.0/24"
@@ -71,7 +71,6 @@ def test_an_added_range_takes_over_from_a_drained_one_and_older_ranges_keep_thei
 
     assert by_preference([storage, office], {storage}, {office: Added(2, old)}) == (office, storage)
     assert by_preference([old, office], (), {}) == (office, old)
-    assert read_added({"added/x": f"1 {OLD}", f"added/{OLD}": "1", f"added/{OFFICE}": f"x {OLD}"}) == {}
 
 
 @pytest.mark.parametrize("host", ["h1", "h2"])

@@ -204,7 +204,7 @@ def test_a_silent_host_is_shut_out_of_a_new_network_until_it_has_it(monkeypatch)
         world.run_for(30_000)
         assert missed(world, "h2") == {"h3": (subnet.range,)}
 
-    until(world, lambda: not any(name.startswith(UNAWARE) for name in documents(world, "h2")), 60_000, 100)
+    until(world, lambda: not any(name.startswith(UNAWARE.prefix) for name in documents(world, "h2")), 60_000, 100)
     assert not missed(world, "h2")
 
 
@@ -215,7 +215,7 @@ def test_two_hosts_that_return_together_are_both_let_in() -> None:
     assert missed(world, "h1").keys() == {"h4", "h5"}
     world.network.mend_all()
 
-    until(world, lambda: UNAWARE + "red" not in documents(world, "h1"), 130_000, 1_000)
+    until(world, lambda: UNAWARE.name("red") not in documents(world, "h1"), 130_000, 1_000)
 
 
 def test_a_host_stays_shut_out_after_a_restart_of_all_others() -> None:
@@ -232,7 +232,7 @@ def test_the_note_ends_with_the_removal_of_the_silent_host() -> None:
     world.crash("h3")
     answer(world, "h1", RemovePeers(("h3",), 30_000, off=True))
 
-    until(world, lambda: UNAWARE + "red" not in documents(world, "h2"), 130_000, 1_000)
+    until(world, lambda: UNAWARE.name("red") not in documents(world, "h2"), 130_000, 1_000)
 
 
 def test_a_host_that_lacks_a_network_inherits_nothing(monkeypatch) -> None:

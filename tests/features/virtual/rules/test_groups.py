@@ -316,7 +316,7 @@ def test_v2_after_a_change_to_majority_only_what_is_up_stays_up_without_the_vote
     host.wait(1_000)
     assert host.present == {WEB}
     more = '{"addresses":["192.0.2.1/24","192.0.2.2/24"],"mode":"majority"}'
-    searched = DocumentVersion(f"{SEARCHED}web", 1, B, "majority 192.0.2.1 192.0.2.2", ())
+    searched = DocumentVersion(SEARCHED.name("web"), 1, B, "majority 192.0.2.1 192.0.2.2", ())
 
     host.solo.receive(B, Members((), (), (DocumentVersion("group/web", 3, B, more, (Seen(B, 2),)), searched)))
     host.wait(300)
