@@ -80,7 +80,7 @@ class State:
         self.history = History(stored, rng.fork().token(12).lower(), self.leases, self.effects)
         self.displaced = DisplacedLeases(stored, self.effects)
         self.members = Members(settings, stored, self.history, self.effects, rng.fork().shuffled)
-        self.shared = SharedDocuments(self.me, stored, self.members, self.effects)
+        self.shared = SharedDocuments(self.me, stored, self.members, self.members.rumours, self.effects)
         self.former = FormerPeers(settings, stored, self.history, self.members, self.shared, self.effects)
         self.planned = CurrentPlan(settings, stored, self.shared, self.effects)
         self.pools = self.planned.pools

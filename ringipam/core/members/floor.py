@@ -17,8 +17,8 @@ from collections.abc import Callable
 from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
+from ringipam.core.gossip.membership import Membership
 from ringipam.core.members.kinds import FORGOTTEN, OF_PEERS, peer_of
-from ringipam.core.members.members import Members
 from ringipam.core.wire.gossip import DocumentVersion, Seen
 from ringipam.core.wire.limits import COUNTER_MAX
 
@@ -29,7 +29,7 @@ Versions = tuple[DocumentVersion, ...]
 
 
 class Floor:
-    def __init__(self, stored: Stored, members: Members, effects: Effects) -> None:
+    def __init__(self, stored: Stored, members: Membership, effects: Effects) -> None:
         self._members = members
         self._effects = effects
         self.promised = keys.PROMISED_FLOOR.read(stored.meta)

@@ -128,7 +128,7 @@ def test_a_dry_run_changes_nothing() -> None:
 def shared(peer: str) -> SharedDocuments:
     effects, stored, settings = Effects(0), Stored(), replace(Solo().settings, peer=peer)
     members = Members(settings, stored, History(stored, "nonce", LeaseBook(()), effects), effects, list)
-    return SharedDocuments(peer, stored, members, effects)
+    return SharedDocuments(peer, stored, members, members.rumours, effects)
 
 
 @pytest.mark.long
