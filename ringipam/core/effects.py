@@ -43,7 +43,7 @@ class Effects:
         self.registered: set[int] = set()
         """Addresses whose lasting lease changed in this step."""
         self.send: Callable[[str, Body], None]
-        """Sends a message to a peer, over relays if there is no link to the peer (core/members/routing.py).
+        """Sends a message to a peer, over relays if there is no link to the peer (core/links/routing.py).
 
         Best effort: a caller that needs an answer sets a deadline.
         """

@@ -13,8 +13,8 @@ no types of messages. It relies on two marks:
   answers to the daemon's renewal loop, and what this host only relays.
 * `Passing` marks a record that changes nothing in the state of groups. The state of groups is the number of this start,
   which beats count from, the ring's id and ranges, the voters and their votes, the groups of the plan, the leases of
-  their addresses, and who has left or is fenced. The lists below and `concerns_groups` (members/kinds.py) name what is
-  *not* part of this state, so a new kind of change is never passed.
+  their addresses, and who has left or is fenced. The lists below and `concerns_groups` (documents/kinds.py) name what
+  is *not* part of this state, so a new kind of change is never passed.
 
 Marked messages keep their order on a link, so a release never arrives before its beat. No message passes the greeting
 of its link, as a peer that has lost data must first learn of the loss (S12).
@@ -29,11 +29,11 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from ringipam.core import durable, keys
+from ringipam.core.documents.kinds import UNRELATED_DOCUMENTS
 from ringipam.core.durable import Change
 from ringipam.core.events import Send
 from ringipam.core.holders.holders import Holders
 from ringipam.core.identity.history import History
-from ringipam.core.members.kinds import UNRELATED_DOCUMENTS
 from ringipam.core.plan.current import CurrentPlan
 from ringipam.core.ring.quarantine import Rows
 from ringipam.core.unwired import never

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from ringipam.core.conflicts.displaced import DisplacedLeases
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.holders.book import LeaseBook
@@ -18,7 +19,6 @@ from ringipam.core.identity.former import FormerPeers
 from ringipam.core.identity.history import History
 from ringipam.core.lasting.register import Register
 from ringipam.core.members.members import Members
-from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.ownership.possession import Possession
 from ringipam.core.ownership.ranges import Ranges
 from ringipam.core.passing import Passing

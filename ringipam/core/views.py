@@ -36,8 +36,8 @@ from ringipam.core.durable import Conflict
 from ringipam.core.holders.obstacles import STARTING, Obstacles
 from ringipam.core.holders.wording import instead_of_release
 from ringipam.core.leases.allocator import Allocator
+from ringipam.core.links.links import Links
 from ringipam.core.members.election import Election
-from ringipam.core.members.links import Links
 from ringipam.core.members.unheard import unheard_ms
 from ringipam.core.part import Part, Verbs
 from ringipam.core.plan.defaults import Defaults

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 
 from ringipam.api.leases import Allocate, Source
-from ringipam.core.members.kinds import CLOSED
+from ringipam.core.documents.kinds import CLOSED
 from ringipam.core.peer import Peer
 from ringipam.core.plan.current import by_range
 from ringipam.core.ring.intervals import difference

@@ -47,7 +47,7 @@ claims.Segments = Annotated[
 ]
 
 from ringipam.cli import main  # noqa: E402
-from ringipam.core.members.links import Links  # noqa: E402
+from ringipam.core.links.links import Links  # noqa: E402
 from ringipam.core.wire import codec, links  # noqa: E402
 from ringipam.node import link  # noqa: E402
 

@@ -27,6 +27,7 @@ from sim.checkers.core.durability import AcknowledgedIsDurable
 from sim.checkers.core.records import OneRecordAStep
 from sim.checkers.core.restarts import RisesFromEveryRecord
 from sim.checkers.core.synced import DiskHoldsWhatMemoryDoes
+from sim.checkers.documents.forgetting import OnlyDeletedIsForgotten
 from sim.checkers.holders.lasting import LastingLeasesLast
 from sim.checkers.holders.quarantine import ReleasedAddressesRest
 from sim.checkers.holders.reached import RoutesLeadToTheContainers
@@ -46,7 +47,6 @@ from sim.checkers.leases.truth import NoSpaceIsTrue
 from sim.checkers.leases.twice import NoAddressLeasedTwice
 from sim.checkers.members.agreement import OneRingIsFormed
 from sim.checkers.members.convergence import Convergence
-from sim.checkers.members.forgetting import OnlyDeletedIsForgotten
 from sim.checkers.members.healing import ConvergesInTime
 from sim.checkers.members.news import NewsTravelsFast
 from sim.checkers.ownership.grants import SpaceIsGrantedOnce

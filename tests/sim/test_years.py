@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from ringipam.core.documents.told import Tell
 from ringipam.core.events import Effect, Event
-from ringipam.core.members.told import Tell
 from ringipam.core.peer import Peer
 from ringipam_sim import Cluster
 from sim.checkers.base import Checker
-from sim.checkers.members.forgetting import OnlyDeletedIsForgotten
+from sim.checkers.documents.forgetting import OnlyDeletedIsForgotten
 from sim.play.site import Site
 from sim.world.host import Host
 

@@ -1,9 +1,9 @@
 """Knows the machines, and the subnets in which hosts serve them by DHCP, from the shared documents."""
 
+from ringipam.core.documents.kinds import DHCP, MACHINES
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.durable import PutDocument
 from ringipam.core.effects import Effects
-from ringipam.core.members.kinds import DHCP, MACHINES
-from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr

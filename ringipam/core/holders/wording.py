@@ -1,6 +1,6 @@
 """Which holder or pool a request means by a name, and how an operator ends a lease."""
 
-from ringipam.core.members.kinds import MACHINES
+from ringipam.core.documents.kinds import MACHINES
 from ringipam.core.part import Part
 from ringipam.model.lease import ACTIVE, BLOCK, GROUP, Lease, machine_of, spare_pool
 

@@ -12,12 +12,12 @@ from typing import NamedTuple
 from msgspec import convert
 
 from ringipam.core import keys
+from ringipam.core.documents.kinds import FORMER, NAMESAKES
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.identity.history import History
-from ringipam.core.members.kinds import FORMER, NAMESAKES
 from ringipam.core.members.members import Members
-from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.unwired import never
 from ringipam.core.wire.limits import COUNTER_MAX

@@ -24,8 +24,8 @@ from ringipam.core.events import Rebuild
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.holders.release_rules import ReleaseRules, check_not_lent
+from ringipam.core.links.links import Links
 from ringipam.core.members.election import Election
-from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.recovery.claims_after_reboot import ClaimsAfterReboot
 from ringipam.core.ring.intervals import Intervals, difference

@@ -22,11 +22,11 @@ from msgspec.structs import replace
 
 from ringipam.core import keys
 from ringipam.core.conflicts.disputes import Disputes
+from ringipam.core.documents.kinds import KEPT
 from ringipam.core.durable import Stored
 from ringipam.core.holders.admission import Admission, Keeper
 from ringipam.core.identity.rejoin import store_brought
 from ringipam.core.lasting.lasting import Lasting
-from ringipam.core.members.kinds import KEPT
 from ringipam.core.ownership.search import Searches, Waiter
 from ringipam.core.part import Part
 from ringipam.core.state import State

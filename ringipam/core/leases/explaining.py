@@ -17,13 +17,13 @@ from msgspec.structs import replace
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import LeaseReport
 from ringipam.api.views import ExplanationReport, PastLeaseReport, Why
+from ringipam.core.documents.kinds import GROUPS, POOLS
 from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.gossip.antientropy import segments_in
 from ringipam.core.holders.holders import removed_machine
 from ringipam.core.holders.silence import why_holders_are_unknown
 from ringipam.core.lasting.confirmations import Confirmations
-from ringipam.core.members.kinds import GROUPS, POOLS
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State

@@ -12,7 +12,7 @@ from ringipam.api.leases import Copied, LeaseList, Leases
 from ringipam.core.exchange import Exchange, Exchanges
 from ringipam.core.holders.book import scan
 from ringipam.core.holders.wording import holder_meant
-from ringipam.core.members.naming import host_meant
+from ringipam.core.links.naming import host_meant
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.recovery.ahead import digest_of, once_owned
 from ringipam.core.settings import name_of

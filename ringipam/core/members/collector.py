@@ -9,8 +9,8 @@ what it has collected to its neighbours. A host without a link to the collector 
 from collections.abc import Iterable
 from typing import override
 
+from ringipam.core.links.links import Links
 from ringipam.core.members.beats import Beats
-from ringipam.core.members.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State

@@ -12,9 +12,9 @@ from typing import override
 
 from msgspec.structs import replace
 
+from ringipam.core.links.links import Links
+from ringipam.core.links.routing import Router
 from ringipam.core.members.beats import Beats
-from ringipam.core.members.links import Links
-from ringipam.core.members.routing import Router
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State

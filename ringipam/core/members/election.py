@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import override
 
 from ringipam.core.durable import PutAcceptor, Stored
-from ringipam.core.members.links import Links
+from ringipam.core.links.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.shares import split
 from ringipam.core.settings import NEVER, name_of

@@ -4,7 +4,7 @@ A newcomer with many links also takes the members and documents only from its te
 send all of them, and the work of a join would grow with the square of the members.
 """
 
-from ringipam.core.members.links import Links
+from ringipam.core.links.links import Links
 from ringipam.core.members.members import MANY
 from ringipam.core.part import Part
 from ringipam.core.state import State

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import override
 
-from ringipam.core.members.kinds import NAMESAKES
+from ringipam.core.documents.kinds import NAMESAKES
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State

@@ -16,7 +16,7 @@ from typing import NamedTuple, override
 from msgspec.structs import replace
 
 from ringipam.core.exchange import Exchange, Exchanges
-from ringipam.core.members.routing import Router
+from ringipam.core.links.routing import Router
 from ringipam.core.part import Messages, Part
 from ringipam.core.ring.fingerprint import fingerprint
 from ringipam.core.ring.ring import Ring

@@ -1,8 +1,8 @@
 """Reads which Docker networks and tenants are apart, for the features that follow that. The core itself does not."""
 
-from ringipam.core.members.kinds import DOCKER_SETTINGS, TENANT_SETTINGS, TENANTS
-from ringipam.core.members.shared import SharedDocuments
-from ringipam.core.members.told import told, told_version
+from ringipam.core.documents.kinds import DOCKER_SETTINGS, TENANT_SETTINGS, TENANTS
+from ringipam.core.documents.shared import SharedDocuments
+from ringipam.core.documents.told import told, told_version
 from ringipam.core.state import State
 from ringipam.model.apart import OF_DOCKER, OF_TENANTS, Apart, Setting, docker_names, subnets_of_tenants
 from ringipam.model.plan import POOL_PREFIX

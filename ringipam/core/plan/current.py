@@ -11,10 +11,10 @@ from msgspec import convert
 from msgspec.structs import replace
 
 from ringipam.core import keys
+from ringipam.core.documents.kinds import ADDED, BY_OPERATORS, CLOSED, DHCP, GROUPS, MACHINES, MANY, POOLS, Kind
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
-from ringipam.core.members.kinds import ADDED, BY_OPERATORS, CLOSED, DHCP, GROUPS, MACHINES, MANY, POOLS, Kind
-from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.plan.pools import Pools
 from ringipam.core.settings import Settings, name_of
 from ringipam.core.wire.gossip import DocumentVersion

@@ -1,13 +1,14 @@
 """Says whether the plan has room for more pools.
 
 A host of release 0.7 has room for a large plan only with a floor. It would drop a part of the plan, and issue the
-addresses of the missing pools to anybody. So a plan grows past 256 pools only behind the gate (members/forgetting.py).
+addresses of the missing pools to anybody. So a plan grows past 256 pools only behind the gate
+(documents/forgetting.py).
 """
 
 from collections.abc import Callable
 from functools import partial
 
-from ringipam.core.members.forgetting import POOLS_MIN, Forgetting
+from ringipam.core.documents.forgetting import POOLS_MIN, Forgetting
 from ringipam.core.part import Part
 from ringipam.core.state import State
 from ringipam.errors import NoSpaceError, NotReadyError

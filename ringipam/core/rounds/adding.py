@@ -1,8 +1,8 @@
 """Knows which ranges a coordinator may have added, from the shared documents that pledges.py writes."""
 
-from ringipam.core.members.kinds import ADDING
+from ringipam.core.documents.kinds import ADDING
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.members.members import Members
-from ringipam.core.members.shared import SharedDocuments
 
 
 class RangesBeingAdded:

@@ -17,8 +17,8 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
+from ringipam.core.documents.kinds import FORMER
 from ringipam.core.holders.book import clashes, without_replaced
-from ringipam.core.members.kinds import FORMER
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import Intervals, difference
 from ringipam.core.settings import name_of

@@ -15,6 +15,7 @@ from itertools import chain, islice
 from typing import override
 
 from ringipam.api.cluster import HeirsReport, Leave
+from ringipam.core.documents.kinds import BY_OPERATORS, PLAN
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.gossip.antientropy import compare_members, compare_register
 from ringipam.core.holders.release_rules import check_not_lent
@@ -22,7 +23,6 @@ from ringipam.core.holders.wording import instead_of_release
 from ringipam.core.identity.former import still_asks
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.leases.releases import Releases
-from ringipam.core.members.kinds import BY_OPERATORS, PLAN
 from ringipam.core.ownership.donor import Donor
 from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.recovery.claims_after_reboot import ClaimsAfterReboot

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from ringipam.api.cluster import RemovalReport, RemovePeers, TargetReport
 from ringipam.core.learning import check_has_ring
 from ringipam.core.leases.listing import Found, Listings
-from ringipam.core.members.naming import matching, only, resolved, spelled
+from ringipam.core.links.naming import matching, only, resolved, spelled
 from ringipam.core.part import Part
 from ringipam.core.rounds.pledges import Pledges
 from ringipam.core.settings import name_of

@@ -3,8 +3,8 @@
 from contextlib import suppress
 from hashlib import blake2b
 
-from ringipam.core.members.kinds import NEEDS, PLAN, POOLS, TWICE, Kind
-from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.documents.kinds import NEEDS, PLAN, POOLS, TWICE, Kind
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.unleased.address_reports import LOST, OWN, read_needs, write_needs
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import override
 
 from ringipam.api.host import NoteRouter
-from ringipam.core.members.kinds import ROUTERS
+from ringipam.core.documents.kinds import ROUTERS
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State

@@ -17,7 +17,7 @@ neighbours of a dense mesh.
 from dataclasses import dataclass, field
 from typing import override
 
-from ringipam.core.members.routing import LINKED_WANTED
+from ringipam.core.links.routing import LINKED_WANTED
 from ringipam.core.part import Messages, Part
 from ringipam.core.peer import Peer
 from ringipam.core.ring.rounding import round_up

@@ -10,11 +10,11 @@ from typing import override
 
 from msgspec import json
 
+from ringipam.core.documents.kinds import DHCP
 from ringipam.core.durable import Stored
 from ringipam.core.gossip.antientropy import compare_register
 from ringipam.core.gossip.roster import position
 from ringipam.core.keys import TEXT, Key
-from ringipam.core.members.kinds import DHCP
 from ringipam.core.part import Messages, Part
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import CompareRegister, Members

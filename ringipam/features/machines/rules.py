@@ -11,6 +11,7 @@ from typing import override
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate
+from ringipam.core.documents.kinds import MACHINES
 from ringipam.core.durable import Stored
 from ringipam.core.holders.wording import holder_meant, holder_to_end
 from ringipam.core.lasting.dhcp_servers import Servers
@@ -18,7 +19,6 @@ from ringipam.core.lasting.lasting import Lasting, after_all
 from ringipam.core.lasting.rules import NOT_COMPARED
 from ringipam.core.lasting.task import IsWanted, OnResult, always, caller_has_gone
 from ringipam.core.leases.allocator import Allocator
-from ringipam.core.members.kinds import MACHINES
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import name_of

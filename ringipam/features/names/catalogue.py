@@ -2,7 +2,7 @@
 
 from shlex import quote
 
-from ringipam.core.members.kinds import NAME_SETS
+from ringipam.core.documents.kinds import NAME_SETS
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion

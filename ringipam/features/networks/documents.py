@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 
+from ringipam.core.documents.kinds import NETWORKS
 from ringipam.core.learning import check_has_learned, check_has_ring
-from ringipam.core.members.kinds import NETWORKS
 from ringipam.core.part import Part
 from ringipam.errors import FencedError
 from ringipam.features.networks.requests import NetworkReport

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import override
 
+from ringipam.core.documents.kinds import DESCRIPTIONS, NETWORKS, POOLS, UNAWARE
+from ringipam.core.documents.receipts import Unconfirmed
 from ringipam.core.learning import OnceLearned
 from ringipam.core.leases.surveys import Survey
-from ringipam.core.members.kinds import DESCRIPTIONS, NETWORKS, POOLS, UNAWARE
-from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.plan.networks import CurrentNetworks

@@ -13,7 +13,7 @@ from typing import override
 
 from msgspec import Struct, json
 
-from ringipam.core.members.kinds import NODE_SLOTS, as_json
+from ringipam.core.documents.kinds import NODE_SLOTS, as_json
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.errors import RequestError

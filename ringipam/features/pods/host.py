@@ -10,7 +10,7 @@ import trio
 
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll
 from ringipam.api.request import Answer, Verb
-from ringipam.core.members.kinds import KEEP_TABLES
+from ringipam.core.documents.kinds import KEEP_TABLES
 from ringipam.core.peer import Peer
 from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestTimeoutError, RingIpamError
 from ringipam.features.pods.choices import is_by_ring

@@ -9,8 +9,8 @@ from typing import Annotated
 
 from msgspec import Meta, Struct, to_builtins
 
-from ringipam.core.members.kinds import KEEP_TABLES, NAMESPACE_TABLES, STAYS, as_json
-from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.documents.kinds import KEEP_TABLES, NAMESPACE_TABLES, STAYS, as_json
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.plan.current import CurrentPlan
 from ringipam.errors import RequestError
 from ringipam.features.pods.tables import Keep, Namespaces, best_match

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from functools import partial
 from typing import override
 
+from ringipam.core.documents.kinds import CLOSED
+from ringipam.core.documents.receipts import Unconfirmed
 from ringipam.core.durable import Stored
 from ringipam.core.learning import check_has_learned, check_has_ring
 from ringipam.core.leases.surveys import Survey
-from ringipam.core.members.kinds import CLOSED
-from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.waiting import Waiting

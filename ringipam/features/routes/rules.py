@@ -6,8 +6,8 @@ from typing import override
 from msgspec.structs import replace
 
 from ringipam.core.conflicts.disputes import Disputes
+from ringipam.core.documents.kinds import ADDED, NETWORKS, ROUTED, TUNNELS
 from ringipam.core.durable import Stored
-from ringipam.core.members.kinds import ADDED, NETWORKS, ROUTED, TUNNELS
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.plan.networks import CurrentNetworks

@@ -16,10 +16,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import override
 
+from ringipam.core.documents.kinds import TUNNELS
+from ringipam.core.documents.receipts import Unconfirmed
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.learning import OnceLearned, check_has_learned, check_has_ring
-from ringipam.core.members.kinds import TUNNELS
-from ringipam.core.members.receipts import Unconfirmed
-from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.settings import Settings, name_of

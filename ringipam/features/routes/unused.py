@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import override
 
-from ringipam.core.members.kinds import ADDED, ROUTED
+from ringipam.core.documents.kinds import ADDED, ROUTED
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import difference
 from ringipam.core.state import State

@@ -12,7 +12,7 @@ Silence is never taken for "there is no ring", and a host with another password 
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
-from ringipam.core.members.greetings import is_too_new, is_too_old
+from ringipam.core.links.greetings import is_too_new, is_too_old
 from ringipam.core.settings import name_of
 from ringipam.errors import RequestError
 from ringipam.features.setup.greetings import Answer

@@ -8,8 +8,8 @@ last piece. So the host then asks the members for the hash of their tokens, unti
 
 from typing import override
 
-from ringipam.core.members.kinds import TOKENS
-from ringipam.core.members.receipts import Unconfirmed
+from ringipam.core.documents.kinds import TOKENS
+from ringipam.core.documents.receipts import Unconfirmed
 from ringipam.core.part import Part
 from ringipam.core.peer import Peer
 

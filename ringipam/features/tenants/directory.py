@@ -7,7 +7,7 @@ the disk. That is harmless: nobody has a secret before its token is stored, and 
 import re
 from hmac import compare_digest
 
-from ringipam.core.members.shared import View
+from ringipam.core.documents.shared import View
 from ringipam.core.peer import Peer
 from ringipam.features.tenants.catching_up import may_miss_revocations
 from ringipam.features.tenants.confinement import Confinement

@@ -1,7 +1,7 @@
 """Reads tenants and tokens from the shared documents. Clients load tokens.py, which therefore imports no core."""
 
-from ringipam.core.members.kinds import TENANTS, TOKENS, as_json
-from ringipam.core.members.shared import SharedDocuments, View
+from ringipam.core.documents.kinds import TENANTS, TOKENS, as_json
+from ringipam.core.documents.shared import SharedDocuments, View
 from ringipam.features.tenants.tables import Tenant
 from ringipam.features.tenants.tokens import Token
 

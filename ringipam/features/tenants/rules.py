@@ -7,10 +7,10 @@ from typing import override
 from msgspec import json
 
 from ringipam.api.request import Verb
+from ringipam.core.documents.kinds import TENANTS, TOKENS
+from ringipam.core.documents.receipts import Unconfirmed
 from ringipam.core.durable import Stored
 from ringipam.core.learning import check_has_ring, check_is_known
-from ringipam.core.members.kinds import TENANTS, TOKENS
-from ringipam.core.members.receipts import Unconfirmed
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.waiting import Waiting

@@ -6,9 +6,9 @@ from functools import partial
 from typing import override
 
 from ringipam.core import keys
+from ringipam.core.documents.kinds import SEARCHED
 from ringipam.core.holders.kinds.virtual import UNKNOWN_MS, GroupUse
 from ringipam.core.lasting.hooks import LastingHooks, Wait
-from ringipam.core.members.kinds import SEARCHED
 from ringipam.core.state import State
 from ringipam.model.address import address_text
 from ringipam.model.lease import Lease, group_id

@@ -6,7 +6,7 @@ Hosts that want addresses send beats, voters answer them, and the voters can cha
 from itertools import accumulate, pairwise
 from typing import Annotated, NamedTuple
 
-from ringipam.core.members.kinds import VOTER_SETS
+from ringipam.core.documents.kinds import VOTER_SETS
 from ringipam.core.wire import limits
 from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.fields import Added, Body, Count, Hash, PeerId, Wide, message, record_of

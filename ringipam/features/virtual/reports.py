@@ -2,8 +2,8 @@
 
 from typing import override
 
-from ringipam.core.members.kinds import DRAINED, GROUPS, PINNED
-from ringipam.core.members.naming import host_meant
+from ringipam.core.documents.kinds import DRAINED, GROUPS, PINNED
+from ringipam.core.links.naming import host_meant
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State

@@ -135,7 +135,7 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
 VERSION = len(MIGRATIONS)
 """The version to which a start migrates."""
 AFTER_PROMISE = 3
-"""The version from a host's first promise on (core/members/floor.py). It has the tables of version 2.
+"""The version from a host's first promise on (core/documents/floor.py). It has the tables of version 2.
 
 Releases before 0.7 refuse such a database: they would break the promise, and read only a part of a large plan.
 A further migration needs an empty one before it, for this version.

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from typing import override
 
+from ringipam.core.documents.kinds import MACHINES
 from ringipam.core.durable import Change, PutDocument, PutRegistration
-from ringipam.core.members.kinds import MACHINES
 from ringipam.features.machines.requests import AddressMachine, PutMachine, RemoveMachine
 from ringipam.model.lease import machine_id
 from sim.assembly import World

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from ringipam.api.leases import LeaseList, Release
 from ringipam.api.request import Verb
+from ringipam.core.documents.kinds import NAME_SETS
 from ringipam.core.durable import Change, PutDocument
-from ringipam.core.members.kinds import NAME_SETS
 from ringipam.core.rng import Rng
 from ringipam.errors import InUseError, NotFoundError, RequestError
 from ringipam.features.names.pattern import parse_pattern

@@ -8,8 +8,8 @@ from typing import override
 
 from msgspec import json
 
+from ringipam.core.documents.kinds import UNAWARE
 from ringipam.core.durable import Change, PutDocument, PutLease
-from ringipam.core.members.kinds import UNAWARE
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.model.address import Cidr, parse_subnet
 from ringipam.model.lease import Lease

@@ -1,9 +1,9 @@
 """Mutants of the rules for networks beside silent hosts. Unit tests catch them (`sim mutants --check`)."""
 
+from ringipam.core.documents.latecomers import Latecomers
+from ringipam.core.documents.shared import SharedDocuments
+from ringipam.core.documents.unaware import Unaware
 from ringipam.core.leases.surveys import Surveys
-from ringipam.core.members.latecomers import Latecomers
-from ringipam.core.members.shared import SharedDocuments
-from ringipam.core.members.unaware import Unaware
 from ringipam.core.ownership.donor import Donor
 from ringipam.features.networks.creating import Creating
 from ringipam.features.networks.removing import Removing

@@ -1,6 +1,6 @@
 """A program that adds and revokes tokens on all hosts, so that there are always deletions to forget."""
 
-from ringipam.core.members.kinds import TOKENS
+from ringipam.core.documents.kinds import TOKENS
 from ringipam.features.tenants.requests import AddToken, RevokeToken, StoreToken
 from ringipam.features.tenants.tokens import digest
 from sim.assembly import World

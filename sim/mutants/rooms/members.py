@@ -1,19 +1,19 @@
 """Mutants of `core/members`: links, the election, the spread of the ring, and shared documents."""
 
+from ringipam.core.documents.floor import Floor, remaining_at
+from ringipam.core.documents.forgetting import Forgetting
+from ringipam.core.documents.pages import Batches
+from ringipam.core.documents.shared import SharedDocuments
+from ringipam.core.links.dialler import Dialler
+from ringipam.core.links.duplicates import Duplicates
+from ringipam.core.links.greetings import Greetings
+from ringipam.core.links.keepers import Keepers
+from ringipam.core.links.links import Links
+from ringipam.core.links.routing import Router
 from ringipam.core.members.confirmation import Confirmation
-from ringipam.core.members.dialler import Dialler
-from ringipam.core.members.duplicates import Duplicates
 from ringipam.core.members.election import Election
-from ringipam.core.members.floor import Floor, remaining_at
-from ringipam.core.members.forgetting import Forgetting
 from ringipam.core.members.gossip import Gossip
-from ringipam.core.members.greetings import Greetings
-from ringipam.core.members.keepers import Keepers
-from ringipam.core.members.links import Links
 from ringipam.core.members.members import Members
-from ringipam.core.members.pages import Batches
-from ringipam.core.members.routing import Router
-from ringipam.core.members.shared import SharedDocuments
 from ringipam.core.peer import Peer
 from sim.mutation import Edit, Explored, Mutant, Shown, caught_by_tests, one_user
 

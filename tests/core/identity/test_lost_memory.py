@@ -16,7 +16,7 @@ from ringipam.core.durable import PutBoot
 from ringipam.core.events import Close, Effect, LinkDown, LinkUp, Persist, Received, Send
 from ringipam.core.identity.commits import PUBLISHED_MAX
 from ringipam.core.identity.history import TRUST_MS
-from ringipam.core.members.link import GREETING_TIMEOUT_MS
+from ringipam.core.links.link import GREETING_TIMEOUT_MS
 from ringipam.core.wire.fields import Body
 from ringipam.core.wire.gossip import Members, Rumour
 from ringipam.core.wire.limits import PROTOCOL_MAX, PROTOCOL_MIN

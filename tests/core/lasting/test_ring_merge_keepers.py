@@ -11,7 +11,7 @@ from support.verbs import answer, answer_or_refusal, refusal, restart, until
 
 from ringipam.api.cluster import Apply, Connect, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
-from ringipam.core.members.kinds import KEPT
+from ringipam.core.documents.kinds import KEPT
 from ringipam.errors import InUseError, NotFoundError, NotReadyError
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World

@@ -4,8 +4,8 @@ import pytest
 from support.solo import Solo
 
 from ringipam.core.events import Send
+from ringipam.core.links.routing import LINKED_WANTED
 from ringipam.core.members import members
-from ringipam.core.members.routing import LINKED_WANTED
 from ringipam.core.wire.gossip import Members, Rumour
 from ringipam.core.wire.members import Health, Member, Standing
 

@@ -4,7 +4,7 @@ from support.solo import Solo
 
 from ringipam.api.leases import Leases
 from ringipam.core.events import Asked, LinkDown, Received, Send
-from ringipam.core.members.routing import FLOOD_MAX, HOPS_MAX
+from ringipam.core.links.routing import FLOOD_MAX, HOPS_MAX
 from ringipam.core.wire.gossip import Members
 from ringipam.core.wire.leases import LeaseQuery
 from ringipam.core.wire.links import Envelope

@@ -7,7 +7,7 @@ import pytest
 from support.solo import ME, Solo
 
 from ringipam.api.cluster import Apply, Prime, ShowPlan
-from ringipam.core.members.naming import spelled
+from ringipam.core.links.naming import spelled
 from ringipam.core.wire.election import Prepare
 from ringipam.errors import RequestError
 from ringipam.model.plan import read_plan

@@ -7,8 +7,8 @@ from support.verbs import submit
 
 from ringipam.api.leases import Allocate
 from ringipam.core.events import DeadlinePassed, Send
+from ringipam.core.links.routing import FLOOD_MAX
 from ringipam.core.members.members import MANY
-from ringipam.core.members.routing import FLOOD_MAX
 from ringipam.core.wire.gossip import Digest, Members
 from ringipam.core.wire.links import Envelope, Position, RecallQuery
 from ringipam.core.wire.members import Ack, Health, Member, Ping

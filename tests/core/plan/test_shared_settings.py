@@ -11,13 +11,13 @@ from support.verbs import answer, refusal, restart, warnings
 from support.worlds import world_of
 
 from ringipam.api.cluster import Apply, ShowPlan
+from ringipam.core.documents.shared import DOCUMENTS_MAX_BEFORE, SharedDocuments
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.gossip.roster import POSITIONS
 from ringipam.core.holders.book import LeaseBook
 from ringipam.core.identity.history import History
 from ringipam.core.members.members import Members
-from ringipam.core.members.shared import DOCUMENTS_MAX_BEFORE, SharedDocuments
 from ringipam.core.wire.codec import decode, encode
 from ringipam.core.wire.gossip import DocumentVersion, Rumour
 from ringipam.core.wire.gossip import Members as MemberPage

@@ -8,9 +8,9 @@ from support.worlds import world_of
 from ringipam.api.cluster import Apply
 from ringipam.api.host import LookAround
 from ringipam.api.leases import Allocate
+from ringipam.core.documents import pages
 from ringipam.core.gossip.antientropy import compare_members
 from ringipam.core.gossip.roster import Roster
-from ringipam.core.members import pages
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.gossip import DocumentVersion, Members
 from ringipam.model.address import Range, parse_cidr

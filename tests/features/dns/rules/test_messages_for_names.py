@@ -8,7 +8,7 @@ import pytest
 from support.verbs import answer, restart, submit, until, warnings
 
 from ringipam.api.leases import Allocate, ClaimAddress
-from ringipam.core.members.routing import FLOOD_MAX, LINKED_WANTED
+from ringipam.core.links.routing import FLOOD_MAX, LINKED_WANTED
 from ringipam.core.settings import name_of
 from ringipam.core.wire.links import RecallQuery
 from ringipam.core.wire.members import Ack, Ping

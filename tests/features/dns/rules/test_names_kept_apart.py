@@ -9,7 +9,7 @@ from support.verbs import answer, restart
 
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import Allocate, AllocateBlock
-from ringipam.core.members.told import Tell
+from ringipam.core.documents.told import Tell
 from ringipam.core.plan.apart import DOCKER_NETWORKS
 from ringipam.features.dns.requests import NameContainers, ServeNames
 from ringipam.model.address import parse_address

@@ -9,7 +9,7 @@ from support.verbs import answer, cut_off, restart, submit, until
 from support.worlds import with_old_host, world_of
 
 from ringipam.api.leases import Allocate, ClaimAddress, Release
-from ringipam.core.members.routing import FLOOD_MAX
+from ringipam.core.links.routing import FLOOD_MAX
 from ringipam.core.timers import SLOW_MS
 from ringipam.features.dns import audience, messages, subscriber
 from ringipam.features.dns.requests import NameContainers, ServeNames, ShowNames

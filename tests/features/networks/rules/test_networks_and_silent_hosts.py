@@ -10,7 +10,7 @@ from support.worlds import with_old_host
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
-from ringipam.core.members.kinds import UNAWARE
+from ringipam.core.documents.kinds import UNAWARE
 from ringipam.errors import InUseError, NotReadyError, OutOfRangeError, RequestTimeoutError
 from ringipam.features.networks.requests import CreateNetwork, FindFilter, RemoveNetwork
 from ringipam.model.address import Cidr, parse_cidr

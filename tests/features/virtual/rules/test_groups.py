@@ -10,7 +10,7 @@ from support.solo import ME, Solo, ip
 from support.verbs import cut_off, submit
 
 from ringipam.api.cluster import Apply, Leave, Prime, RemovePeers
-from ringipam.core.members.kinds import SEARCHED
+from ringipam.core.documents.kinds import SEARCHED
 from ringipam.core.wire.election import Ballot
 from ringipam.core.wire.gossip import DocumentVersion, Members, Seen
 from ringipam.core.wire.members import Health, Member, Serving

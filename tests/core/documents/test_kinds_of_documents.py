@@ -6,9 +6,9 @@ from support.solo import Solo
 from support.verbs import restart, until
 from support.worlds import world_of
 
-from ringipam.core.members import kinds
-from ringipam.core.members.kinds import ADDED, CLOSED, KINDS, STAYS, Kind, as_json, prefix_of
-from ringipam.core.members.shared import SharedDocuments
+from ringipam.core.documents import kinds
+from ringipam.core.documents.kinds import ADDED, CLOSED, KINDS, STAYS, Kind, as_json, prefix_of
+from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.plan.current import by_range
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.features import rules

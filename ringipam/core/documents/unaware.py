@@ -17,8 +17,8 @@ from typing import override
 from msgspec import Struct, json
 from msgspec.structs import replace
 
-from ringipam.core.members.kinds import UNAWARE, as_json
-from ringipam.core.members.latecomers import FILTER_MS, Latecomers
+from ringipam.core.documents.kinds import UNAWARE, as_json
+from ringipam.core.documents.latecomers import FILTER_MS, Latecomers
 from ringipam.core.part import Part
 from ringipam.core.state import State
 from ringipam.model.plan import DOCUMENT_LENGTH_MAX

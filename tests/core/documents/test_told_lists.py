@@ -3,7 +3,7 @@
 from support.verbs import answer, refusal, restart, until
 from support.worlds import world_of
 
-from ringipam.core.members.told import Tell, told, told_version
+from ringipam.core.documents.told import Tell, told, told_version
 from ringipam.errors import NotReadyError
 from sim.assembly import World
 

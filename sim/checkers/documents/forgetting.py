@@ -3,9 +3,9 @@
 from typing import override
 
 from ringipam.core import keys
+from ringipam.core.documents.kinds import FORGOTTEN
+from ringipam.core.documents.shared import VERSIONS_MAX
 from ringipam.core.durable import BeginAnew, Change, PutDocument
-from ringipam.core.members.kinds import FORGOTTEN
-from ringipam.core.members.shared import VERSIONS_MAX
 from ringipam.core.wire.gossip import Documents, DocumentVersion
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld

@@ -10,7 +10,7 @@ from support.worlds import allocate
 from ringipam.api.cluster import Prime
 from ringipam.core.events import Dial, Effect, Event
 from ringipam.core.gossip.roster import POSITIONS
-from ringipam.core.members.keepers import KEEPERS
+from ringipam.core.links.keepers import KEEPERS
 from ringipam.core.peer import Peer
 from ringipam.model.forming import Init, Mode
 from sim.assembly import World

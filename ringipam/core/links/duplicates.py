@@ -7,7 +7,7 @@ each is told of the other. A *clone*, whose data comes from another machine, giv
 from collections.abc import Callable, Mapping
 
 from ringipam.core.events import Close, Send
-from ringipam.core.members.link import GREETING_TIMEOUT_MS, Link
+from ringipam.core.links.link import GREETING_TIMEOUT_MS, Link
 from ringipam.core.part import Part
 from ringipam.core.state import State
 from ringipam.core.timers import Timer

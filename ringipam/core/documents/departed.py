@@ -7,7 +7,7 @@ date is a week old. A wrong clock only changes for how long the addresses of a d
 
 from collections.abc import Iterator
 
-from ringipam.core.members.kinds import OF_PEERS, OUTLAST_PEERS, peer_of
+from ringipam.core.documents.kinds import OF_PEERS, OUTLAST_PEERS, peer_of
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion
 

@@ -8,7 +8,7 @@ all. If a page is lost, the next comparison finds that the plans differ, and sen
 from hashlib import blake2b
 from itertools import batched
 
-from ringipam.core.members.kinds import WITH_PLAN
+from ringipam.core.documents.kinds import WITH_PLAN
 from ringipam.core.wire.gossip import Documents, DocumentVersion, Members, Page, Rumour
 
 TOGETHER_MAX = 64

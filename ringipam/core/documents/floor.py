@@ -15,10 +15,10 @@ document. If version 1 then arrives late, it is ignored. A new pool `red` gets t
 from collections.abc import Callable
 
 from ringipam.core import keys
+from ringipam.core.documents.kinds import FORGOTTEN, OF_PEERS, peer_of
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
 from ringipam.core.gossip.membership import Membership
-from ringipam.core.members.kinds import FORGOTTEN, OF_PEERS, peer_of
 from ringipam.core.wire.gossip import DocumentVersion, Seen
 from ringipam.core.wire.limits import COUNTER_MAX
 

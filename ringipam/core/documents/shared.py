@@ -13,12 +13,8 @@ from functools import reduce
 from hashlib import blake2b
 from operator import xor
 
-from ringipam.core.durable import PutDocument, Stored
-from ringipam.core.effects import Effects
-from ringipam.core.gossip.membership import Membership
-from ringipam.core.gossip.rumours import Rumours
-from ringipam.core.members.floor import Floor, Versions, deletion_of, remaining_at
-from ringipam.core.members.kinds import (
+from ringipam.core.documents.floor import Floor, Versions, deletion_of, remaining_at
+from ringipam.core.documents.kinds import (
     CHECKS,
     FORGOTTEN,
     KINDS,
@@ -30,7 +26,11 @@ from ringipam.core.members.kinds import (
     Kind,
     prefix_of,
 )
-from ringipam.core.members.pages import pages_of
+from ringipam.core.documents.pages import pages_of
+from ringipam.core.durable import PutDocument, Stored
+from ringipam.core.effects import Effects
+from ringipam.core.gossip.membership import Membership
+from ringipam.core.gossip.rumours import Rumours
 from ringipam.core.wire.gossip import Documents, DocumentVersion, Page, Rumour, Seen
 from ringipam.core.wire.limits import COUNTER_MAX, REPLACED_MAX
 from ringipam.errors import RequestError
@@ -179,7 +179,7 @@ class SharedDocuments:
         them.
         """
         if undeclared := [name for name in contents if prefix_of(name) not in KINDS]:
-            raise LookupError(f"the kind of the document {undeclared[0]} is not declared in core/members/kinds.py")
+            raise LookupError(f"the kind of the document {undeclared[0]} is not declared in core/documents/kinds.py")
         self.check_room(contents)
         least = min(self._effects.now + self._effects.behind_ms, COUNTER_MAX // 2) if is_dated else 0
         self.learn([self._next(name, content, least) for name, content in contents.items()], self._me)

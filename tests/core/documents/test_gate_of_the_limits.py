@@ -8,8 +8,8 @@ from ringipam.api.cluster import Apply, ShowPlan
 from ringipam.api.leases import Allocate
 from ringipam.api.views import ShowStatus
 from ringipam.core import keys
-from ringipam.core.members.forgetting import POOLS_MIN
-from ringipam.core.members.shared import DOCUMENTS_MAX_BEFORE
+from ringipam.core.documents.forgetting import POOLS_MIN
+from ringipam.core.documents.shared import DOCUMENTS_MAX_BEFORE
 from ringipam.errors import RequestError
 from ringipam.model.address import Cidr, parse_address
 from ringipam.model.plan import POOLS_MAX_BEFORE, Plan, Pool

@@ -7,10 +7,10 @@ from support.verbs import answer, cut_off, refusal, restart, until, warnings
 
 from ringipam.api.cluster import Apply, Leave, Prime
 from ringipam.core import keys
-from ringipam.core.members import departed
+from ringipam.core.documents import departed
+from ringipam.core.documents.shared import SharedDocuments
+from ringipam.core.documents.told import Tell
 from ringipam.core.members.gossip import Gossip
-from ringipam.core.members.shared import SharedDocuments
-from ringipam.core.members.told import Tell
 from ringipam.core.peer import Peer
 from ringipam.errors import NotReadyError
 from ringipam.model.plan import Plan, Pool

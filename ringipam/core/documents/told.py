@@ -8,7 +8,7 @@ from textwrap import wrap
 from typing import override
 
 from ringipam.api.request import Request
-from ringipam.core.members.kinds import TOLD
+from ringipam.core.documents.kinds import TOLD
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
 from ringipam.errors import NotReadyError

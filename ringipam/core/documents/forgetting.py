@@ -18,13 +18,13 @@ from functools import partial
 from hashlib import blake2b
 from typing import override
 
+from ringipam.core.documents.departed import DocumentsOfDeparted
+from ringipam.core.documents.floor import FLOOR_MAX
+from ringipam.core.documents.kinds import FORGOTTEN, POOLS
+from ringipam.core.documents.receipts import NAMED_MAX, SILENT_MS, Unconfirmed
 from ringipam.core.exchange import REPEAT_MS, Exchange, Exchanges
 from ringipam.core.learning import LEARNING
-from ringipam.core.members.departed import DocumentsOfDeparted
-from ringipam.core.members.floor import FLOOR_MAX
-from ringipam.core.members.kinds import FORGOTTEN, POOLS
-from ringipam.core.members.links import Links
-from ringipam.core.members.receipts import NAMED_MAX, SILENT_MS, Unconfirmed
+from ringipam.core.links.links import Links
 from ringipam.core.part import Messages, Part
 from ringipam.core.settings import NEVER
 from ringipam.core.state import State

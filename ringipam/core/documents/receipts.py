@@ -11,8 +11,8 @@ from collections.abc import Callable, Container, Iterable
 from functools import partial
 from typing import Any, NamedTuple, override
 
+from ringipam.core.documents.kinds import WITH_RECEIPTS, Kind
 from ringipam.core.exchange import Exchange, Exchanges
-from ringipam.core.members.kinds import WITH_RECEIPTS, Kind
 from ringipam.core.part import Messages, Part
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentReceipt, StoreDocuments

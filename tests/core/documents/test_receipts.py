@@ -3,9 +3,9 @@
 from support.verbs import until
 from support.worlds import world_of
 
+from ringipam.core.documents.kinds import DRAINED
+from ringipam.core.documents.receipts import SILENT_MS, Unconfirmed
 from ringipam.core.events import DeadlinePassed
-from ringipam.core.members.kinds import DRAINED
-from ringipam.core.members.receipts import SILENT_MS, Unconfirmed
 from sim.assembly import World
 
 KIND, NAME = DRAINED, DRAINED.name("h8")

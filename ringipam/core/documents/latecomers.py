@@ -8,8 +8,8 @@ as every host would write every note again for each newcomer.
 from collections.abc import Collection
 from functools import partial
 
-from ringipam.core.members.kinds import NETWORKS
-from ringipam.core.members.receipts import Receipts, Unconfirmed
+from ringipam.core.documents.kinds import NETWORKS
+from ringipam.core.documents.receipts import Receipts, Unconfirmed
 from ringipam.core.part import Part
 from ringipam.core.state import State
 

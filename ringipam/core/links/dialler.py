@@ -19,8 +19,8 @@ from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.events import Dial, DialFailed, LinkUp
 from ringipam.core.gossip.membership import has_host
-from ringipam.core.members.keepers import Keepers
-from ringipam.core.members.overrides import PeerOverrides
+from ringipam.core.links.keepers import Keepers
+from ringipam.core.links.overrides import PeerOverrides
 from ringipam.core.part import Part
 from ringipam.core.settings import NEVER, name_of
 from ringipam.core.state import State

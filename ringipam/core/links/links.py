@@ -19,12 +19,12 @@ from ringipam.api.cluster import Connect, Forget
 from ringipam.core import keys
 from ringipam.core.durable import Stored
 from ringipam.core.events import Close, LinkUp, Send
-from ringipam.core.members.dialler import Dialler, host_of
-from ringipam.core.members.duplicates import Duplicates
-from ringipam.core.members.greetings import BeforeRing, Greetings, is_too_old
-from ringipam.core.members.keepers import Keepers
-from ringipam.core.members.link import GREETING_TIMEOUT_MS, Link
-from ringipam.core.members.naming import matching, only, spelled
+from ringipam.core.links.dialler import Dialler, host_of
+from ringipam.core.links.duplicates import Duplicates
+from ringipam.core.links.greetings import BeforeRing, Greetings, is_too_old
+from ringipam.core.links.keepers import Keepers
+from ringipam.core.links.link import GREETING_TIMEOUT_MS, Link
+from ringipam.core.links.naming import matching, only, spelled
 from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State

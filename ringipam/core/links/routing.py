@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from ringipam.core.events import Send
 from ringipam.core.gossip.recent import Recent
-from ringipam.core.members.links import Links
+from ringipam.core.links.links import Links
 from ringipam.core.part import Part
 from ringipam.core.passing import send_passing
 from ringipam.core.ring.rounding import divide_rounding_up
