@@ -12,7 +12,9 @@ Each room answers one question. Its `__init__.py` names the principle that it se
     identity/    Is this host's data current, and how does the host become a new peer?
     recovery/    How does a host get its leases back after it has lost its disk?
     rounds/      How do all members agree to remove a host, add a range, or let a host leave?
-    members/     Who is in the ring, and how do hosts reach each other?
+    members/     Who is in the ring, and how does news reach every member?
+    documents/   What do all hosts share, and when is a deletion forgotten?
+    links/       How do hosts reach each other?
     gossip/      Which members seem alive, and which news does a neighbour lack?
     ring/        Who owns an address, and which free address comes next?
     wire/        What do hosts send to each other?
