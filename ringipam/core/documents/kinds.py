@@ -30,11 +30,12 @@ class Deletions(Enum):
 
 class Travel(Enum):
     ALONE = "in any message"
-    WITH_PLAN = "also in the one step in which two hosts exchange their plans, if those differ"
+    BESIDE_PLAN = "also in the one step in which two hosts exchange their plans, if those differ"
     AS_PLAN = "only in that step. With a part of the plan, the addresses of a renamed pool would be free (S40)"
 
 
 STAY, FORGET, WITH_PEER, AFTER_PEER = Deletions
+ALONE, BESIDE_PLAN, AS_PLAN = Travel
 
 
 class Kind[T](NamedTuple):
@@ -42,7 +43,7 @@ class Kind[T](NamedTuple):
     read: Callable[[str], T | None]
     """Reads a content. `str` for plain text, and if only a feature or a higher room has the type: see `read_by`."""
     deletions: Deletions
-    travel: Travel = Travel.ALONE
+    travel: Travel = ALONE
     are_many: bool = False
     """Whether the limit is `MACHINES_MAX` instead of `DOCUMENTS_MAX`."""
     by_operators: bool = False
@@ -88,24 +89,18 @@ def prefix_of(name: str) -> str:
 # ── the address plan ─────────────────────────────────────────────────────────────────────────────
 
 POOLS = Kind(
-    plan.POOL_PREFIX,
-    plan.read_pool,
-    FORGET,
-    Travel.AS_PLAN,
-    by_operators=True,
-    concerns_groups=False,
-    has_receipts=True,
+    plan.POOL_PREFIX, plan.read_pool, FORGET, AS_PLAN, by_operators=True, concerns_groups=False, has_receipts=True
 )
-GROUPS = Kind(plan.GROUP_PREFIX, plan.read_group, FORGET, Travel.AS_PLAN, by_operators=True)
-SEARCHED = Kind("searched/", str, STAY, Travel.AS_PLAN)
+GROUPS = Kind(plan.GROUP_PREFIX, plan.read_group, FORGET, AS_PLAN, by_operators=True)
+SEARCHED = Kind("searched/", str, STAY, AS_PLAN)
 """The mode of a group, and its addresses outside the ranges that were up."""
 DESCRIPTIONS = Kind(plan.ABOUT, str, FORGET)
 WHOLE_ENTRIES = Kind(plan.WHOLE, str, FORGET)
-NETWORKS = Kind(f"{NETWORK}/", as_json(Network), FORGET, Travel.WITH_PLAN, has_receipts=True)
+NETWORKS = Kind(f"{NETWORK}/", as_json(Network), FORGET, BESIDE_PLAN, has_receipts=True)
 """A network's table comes no later than its pool (S49)."""
-UNAWARE = Kind("unaware/", str, FORGET, Travel.WITH_PLAN, has_receipts=True)
+UNAWARE = Kind("unaware/", str, FORGET, BESIDE_PLAN, has_receipts=True)
 """The members that have missed a network (unaware.py)."""
-TENANTS = Kind(f"{apart.TENANT}/", as_json(apart.TenantPools), FORGET, Travel.WITH_PLAN)
+TENANTS = Kind(f"{apart.TENANT}/", as_json(apart.TenantPools), FORGET, BESIDE_PLAN)
 """A newcomer has a tenant before the tenant's tokens."""
 KEEP_TABLES = Kind(f"{plan.KEEP}/", str, FORGET)
 NAMESPACE_TABLES = Kind(f"{plan.NAMESPACES}/", str, FORGET)
@@ -166,8 +161,8 @@ def _prefixes(has_property: Callable[[Kind[Any]], bool]) -> tuple[str, ...]:
 FORGOTTEN = _prefixes(lambda kind: kind.deletions is FORGET)
 OF_PEERS = _prefixes(lambda kind: kind.deletions in (WITH_PEER, AFTER_PEER))
 OUTLAST_PEERS = _prefixes(lambda kind: kind.deletions is AFTER_PEER)
-PLAN = _prefixes(lambda kind: kind.travel is Travel.AS_PLAN)
-WITH_PLAN = _prefixes(lambda kind: kind.travel is not Travel.ALONE)
+PLAN = _prefixes(lambda kind: kind.travel is AS_PLAN)
+WITH_PLAN = _prefixes(lambda kind: kind.travel is not ALONE)
 MANY = _prefixes(lambda kind: kind.are_many)
 BY_OPERATORS = _prefixes(lambda kind: kind.by_operators)
 UNRELATED_DOCUMENTS = _prefixes(lambda kind: not kind.concerns_groups)

@@ -8,24 +8,14 @@ back, until the floor takes its place (floor.py).
 This file knows nothing of what a document says. Each part reads its own kinds (kinds.py), through `of`.
 """
 
+from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from functools import reduce
 from hashlib import blake2b
 from operator import xor
 
 from ringipam.core.documents.floor import Floor, Versions, deletion_of, remaining_at
-from ringipam.core.documents.kinds import (
-    CHECKS,
-    FORGOTTEN,
-    KINDS,
-    MACHINES,
-    MANY,
-    OF_PEERS,
-    POOLS,
-    WITH_PLAN,
-    Kind,
-    prefix_of,
-)
+from ringipam.core.documents.kinds import CHECKS, FORGOTTEN, KINDS, MANY, OF_PEERS, WITH_PLAN, Kind, prefix_of
 from ringipam.core.documents.pages import pages_of
 from ringipam.core.durable import PutDocument, Stored
 from ringipam.core.effects import Effects
@@ -186,9 +176,9 @@ class SharedDocuments:
 
     def check_room(self, names: Iterable[str]) -> None:
         """Raise RequestError unless all of these documents fit."""
-        new = [name for name in names if name not in self.documents]
-        many = sum(name.startswith(MANY) for name in new)
-        for count, (used, most) in ((many, self._room(MACHINES.prefix)), (len(new) - many, self._room(POOLS.prefix))):
+        new = Counter(name.startswith(MANY) for name in names if name not in self.documents)
+        for are_many in True, False:
+            count, (used, most) = new[are_many], self._room(are_many=are_many)
             if count and used + count > most:
                 raise RequestError(
                     f"too many names: the hosts share {used:,} entries, also deleted ones, and {count:,} more would"
@@ -287,12 +277,12 @@ class SharedDocuments:
 
     def has_too_many(self, name: str) -> bool:
         """Whether the limit for this kind of document leaves no room for a new document."""
-        used, most = self._room(name)
+        used, most = self._room(are_many=name.startswith(MANY))
         return used >= most
 
-    def _room(self, name: str) -> tuple[int, int]:
-        """How many documents count towards the limit for this kind, and the limit."""
-        if name.startswith(MANY):
+    def _room(self, *, are_many: bool) -> tuple[int, int]:
+        """How many documents count towards the limit of the kinds in `MANY` or of the others, and the limit."""
+        if are_many:
             return self._many, MACHINES_MAX
         return len(self.documents) - self._many, DOCUMENTS_MAX if self.floor.promised else DOCUMENTS_MAX_BEFORE
 

@@ -58,6 +58,8 @@ class FormerPeers:
         self._name = settings.name
         self._members = members
         self._shared = shared
+        self.namesakes = shared.of(NAMESAKES)
+        """The names that two hosts share. A shared name does not show whether a host came back as another peer."""
         self._history = history
         self._effects = effects
         self.formerly = keys.FORMERLY.read(stored.meta)
@@ -176,11 +178,6 @@ class FormerPeers:
 
     # ── what the shared documents say ────────────────────────────────────────────────────────────
 
-    @property
-    def namesakes(self) -> set[str]:
-        """The names that two hosts share. A shared name does not show whether a host came back as another peer."""
-        return set(self._shared.of(NAMESAKES))
-
     def who_must_confirm(self) -> list[str]:
         """The members that must confirm this host's data. Its former peers that are not removed yet say nothing."""
         return [
@@ -194,7 +191,7 @@ class FormerPeers:
         if peer == self._me or self._members.reachable(peer):
             return ""
         name = name_of(peer)
-        if name in self._shared.of(NAMESAKES):
+        if name in self.namesakes:
             return ""
         alive = (self._me, *filter(self._members.reachable, self._members.others()))
         return next(

@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import override
 
-from ringipam.core.documents.kinds import NAMESAKES
 from ringipam.core.part import Part
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -40,15 +39,15 @@ class Namesakes(Part):
             turns = turns + 1 if sender in self.members.heard_ms and now < since_ms + TURN_MS else 1
             self._speakers[name] = sender, now, turns
             if turns >= TURNS and name not in self.former.namesakes:
-                self.shared.of(NAMESAKES).set(name, "1")
+                self.former.namesakes.set(name, "1")
         elif name not in self._speakers:
             self._speakers[name] = sender, now, 0
 
     def forget_departed(self) -> None:
         """Withdraw the note about a shared name once one of the two hosts has left or was removed."""
-        for name in self.former.namesakes:
+        for name in sorted(self.former.namesakes):
             if not self._is_shared(name):
-                self.shared.of(NAMESAKES).set(name, "")
+                self.former.namesakes.set(name, "")
 
     def _is_shared(self, name: str) -> bool:
         return sum(name_of(peer) == name for peer in (self.me, *self.members.others())) > 1

@@ -121,7 +121,9 @@ class Stays:
 
     def write(self, stays: Mapping[int, Stay | None], *, is_dated: bool = False) -> None:
         """Change documents. None deletes one. Raises RequestError if there are too many."""
-        changed = {document_name(at): _document(stay) for at, stay in stays.items() if stay != self.all.get(at)}
+        changed = {
+            STAYS.name(address_text(at)): _document(stay) for at, stay in stays.items() if stay != self.all.get(at)
+        }
         self._shared.change(changed, is_dated=is_dated)
 
     def kept_for(self, address: int) -> Service | None:
@@ -139,7 +141,3 @@ class Stays:
     @property
     def is_full(self) -> bool:
         return len(self._planned.pools.kept) >= KEPT_MAX
-
-
-def document_name(address: int) -> str:
-    return STAYS.name(address_text(address))

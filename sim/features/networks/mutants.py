@@ -1,5 +1,6 @@
 """Mutants of the rules for networks beside silent hosts. Unit tests catch them (`sim mutants --check`)."""
 
+from ringipam.core.documents.kinds import PLAN
 from ringipam.core.documents.latecomers import Latecomers
 from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.documents.unaware import Unaware
@@ -47,7 +48,7 @@ TESTED = (
         "S49",
         "pool-travels-without-its-network",
         "A returning host gets the pool of a network before its table.",
-        Edit(SharedDocuments.plan_within, "startswith(WITH_PLAN)", "startswith(PLAN)"),
+        Edit(SharedDocuments.plan_within, "startswith(WITH_PLAN)", f"startswith({PLAN})"),
     ),
     caught_by_tests(
         "S49",

@@ -8,12 +8,13 @@ from msgspec import Struct, json
 
 from ringipam.api.leases import AllLeased, Allocate, AllocateAll, LeaseList, Release
 from ringipam.api.request import Answer, Verb
+from ringipam.core.documents.kinds import STAYS
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event
 from ringipam.errors import InUseError, NotFoundError
 from ringipam.features.pods.requests import ChooseKept, Chosen, ForgetKept, NoteKept
-from ringipam.features.pods.stays import document_name
 from ringipam.features.pods.tables import Keep
+from ringipam.model.address import address_text
 from ringipam.model.attachment import INTERFACE, NAMESPACE, NETWORK, POD, SAME, SET
 from ringipam.model.lease import VIA
 from sim.assembly import World
@@ -58,7 +59,9 @@ class MovingPods(Checker):
                 continue
             lease = change.lease
             self._known.add(lease.lease)
-            document = host.peer.shared.contents.get(document_name(lease.at)) if host.peer is not None else None
+            document = (
+                host.peer.shared.contents.get(STAYS.name(address_text(lease.at))) if host.peer is not None else None
+            )
             if not document or json.decode(document).get("is_forgotten") or lease.lease in restored(changes):
                 continue
             asked = self.world.wanted(host.name, lease.id)
