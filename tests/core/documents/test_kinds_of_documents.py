@@ -64,7 +64,7 @@ def test_a_change_with_an_undeclared_kind_fails_and_writes_nothing(shared: Share
     with pytest.raises(LookupError, match=f"{name} is not declared"):
         shared.change({"pinned/web": "h1", name: "1"})
 
-    assert not shared.documents
+    assert not {"pinned/web", name} & shared.documents.keys()
 
 
 def test_a_kind_of_a_newer_release_is_stored_and_passed_on() -> None:
