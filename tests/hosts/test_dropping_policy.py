@@ -19,6 +19,7 @@ from ringipam.kernel.filter import nftables
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.namespaces import add_namespace, inside
 from ringipam.model.address import parse_cidr
+from ringipam.runtimes.cni.program.dropping import dropped
 
 PLUGINS = Path("/usr/lib/cni")
 pytestmark = [
@@ -203,12 +204,12 @@ def test_the_bridge_and_the_removal_of_all_rules(tmp_path: Path) -> None:
 def test_the_commands_for_firewalld_work_while_no_interface_is_bound(tmp_path: Path) -> None:
     with Lab(tmp_path, 1, *RANGES) as lab, ExitStack() as closing, firewalld(lab.hosts[0]) as shell:
         site = Site(lab, closing)
-        advice = partial(inside, site.host.namespace, partial(nftables.firewalld_advice, CIDRS))
+        advice = partial(inside, site.host.namespace, lambda: list(dropped(CIDRS, has_routes=True)))
         for port in 6784, 6785:
             closing.enter_context(listen(site.host.namespace, port))
         shell("firewall-cmd --permanent --add-port=6784/tcp; firewall-cmd --add-port=6784/tcp")
 
-        shell(advice().split("`")[1])
+        shell(advice()[0].split("`")[1])
 
         site.start_pod("routed")
         site.expect(OPEN)

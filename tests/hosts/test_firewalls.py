@@ -16,10 +16,10 @@ from lab import RINGIPAM, Host, Lab, entering, run
 from reaching import PORT, RANGES, connect, lease, opened, unreached
 from rulesets import BRIDGE, docker_28, docker_29, firewalld, forward_chain, nft, owned, table
 
-from ringipam.kernel.filter.nftables import firewalld_advice
 from ringipam.kernel.namespaces import inside
 from ringipam.model.address import parse_cidr
 from ringipam.model.paths import FOREIGN_ADDRESSES
+from ringipam.runtimes.cni.program.dropping import dropped
 
 NEEDED = "nft", "firewalld", "dbus-daemon", "iptables-legacy", "iptables-nft"
 pytestmark = [
@@ -247,7 +247,8 @@ def test_firewalld_and_the_commands_for_one_that_owns_its_table(site: Site) -> N
         sender = {"new": stack.enter_context(inside(first.containers[0], partial(opened, "0.0.0.0")))}
         assert unreached(sender, target)
 
-        shells[1](inside(second.namespace, partial(firewalld_advice, list(map(parse_cidr, RANGES)))).split("`")[1])
+        (advice,) = inside(second.namespace, lambda: set(dropped(list(map(parse_cidr, RANGES)), has_routes=True)))
+        shells[1](advice.split("`")[1])
 
         assert not unreached(sender, target)
         assert unreached({"outsider": site.outsider}, target)

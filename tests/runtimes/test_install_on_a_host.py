@@ -366,8 +366,12 @@ LIKE_DOCKER = (
 @pytest.mark.parametrize(
     ("closing", "what", "opening"),
     [
-        (LIKE_DOCKER, "the policy of FORWARD of iptables", "iptables -A FORWARD -s 10.32.0.0/24 -j ACCEPT"),
-        (NFT_CHAIN, "the table inet own of nftables", "nft add rule inet own way iifname ringipam0 accept"),
+        (LIKE_DOCKER, "`-P FORWARD DROP` in iptables", "iptables -A FORWARD -s 10.32.0.0/24 -j ACCEPT"),
+        (
+            NFT_CHAIN,
+            "`policy drop` in the nftables table inet own",
+            "nft add rule inet own way iifname ringipam0 accept",
+        ),
     ],
     ids=["iptables", "nftables"],
 )
@@ -386,7 +390,7 @@ def test_a_policy_of_drop_is_named_only_if_nothing_overrides_it(
 
 def test_a_last_rule_that_rejects_is_named(host: Installer) -> None:
     host.shell("iptables -N last; iptables -A last -j REJECT; iptables -A FORWARD -j last")
-    assert "a rule in FORWARD of iptables" in host.warning()
+    assert "`-A last -j REJECT --reject-with icmp-port-unreachable` in iptables" in host.warning()
 
     host.shell("iptables -I FORWARD -i veth+ -j ACCEPT")
     assert host.warnings() == []
@@ -397,7 +401,7 @@ def test_a_policy_in_the_other_variant_of_iptables_is_named(host: Installer) -> 
     other = "iptables-nft" if "legacy" in host.shell("iptables --version") else "iptables-legacy"
     host.shell(f"{other} -P FORWARD DROP")
     try:
-        assert f"the policy of FORWARD of {other} " in host.warning()
+        assert f"`-P FORWARD DROP` in {other} " in host.warning()
     finally:
         host.shell(f"{other} -P FORWARD ACCEPT")
 

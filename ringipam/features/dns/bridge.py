@@ -27,12 +27,11 @@ import msgspec
 from ringipam import Client
 from ringipam.client.address import daemon_address
 from ringipam.errors import NotFoundError, RequestError, RingIpamError
-from ringipam.features.dns import dockerd, resolvers
+from ringipam.features.dns import dockerd, firewall, resolvers
 from ringipam.features.dns.docker_networks import cut_off, networks_at
 from ringipam.features.dns.docker_note import NOTE, Note, read_note
 from ringipam.features.dns.docker_servers import Choice, Facts, choose
 from ringipam.features.dns.dockerd import Settings, bridge_of, copy_of, read_settings
-from ringipam.features.dns.firewall import opening_rule
 from ringipam.features.dns.resolvers import PORT
 from ringipam.features.dns.starting import await_start
 from ringipam.kernel.addresses import addresses
@@ -207,7 +206,7 @@ def _facts(served: NamesDict, server: str, note: Note, listed: list[str]) -> Fac
     networks = networks_at(Path(served["docker_api"] or Config.docker_api))
     former = [host for host in note.former if host != server]
     only_local = served["only_local_servers"]
-    return Facts(server, former, listed, cut_off(networks or ()), opening_rule(server), only_local)
+    return Facts(server, former, listed, cut_off(networks or ()), firewall.warnings(server), only_local)
 
 
 def _lacking_names(served: NamesDict, daemon: Client) -> list[str]:

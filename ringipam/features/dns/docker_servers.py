@@ -26,8 +26,7 @@ class Facts(NamedTuple):
     """The other servers in its file, if it is connected."""
     networks: dict[str, str]
     """Those that cannot reach our server, each with the reason."""
-    opening_rule: str
-    """For a firewall that may drop questions."""
+    firewall_warnings: Sequence[str]
     only_local: Sequence[str]
     """The host's servers, if all of them run on it. The daemon then refuses the host's questions about the outside."""
 
@@ -43,7 +42,7 @@ def choose(facts: Facts, *, wants_second: bool | None) -> Choice:
     others: list[str] = []
     if wants_second is not False:
         others += facts.listed
-        if wants_second or facts.networks or facts.opening_rule:
+        if wants_second or facts.networks or facts.firewall_warnings:
             others = others or [*facts.former] or _of_the_host(facts.server, 4)[:2]
         if "has only IPv6" in facts.networks.values() and not any(":" in host for host in others):
             others += _of_the_host(facts.server, 6)[:1]
@@ -56,11 +55,7 @@ def choose(facts: Facts, *, wants_second: bool | None) -> Choice:
 
 
 def warnings(facts: Facts, *, has_second: bool) -> list[str]:
-    found = docker_networks.warnings(facts.networks)
-    if facts.opening_rule:
-        found.append(
-            f"this host's firewall may drop the questions of containers: let them pass with `{facts.opening_rule}`"
-        )
+    found = [*docker_networks.warnings(facts.networks), *facts.firewall_warnings]
     if facts.only_local and not has_second:
         found.append(
             "this host has only a local name server, so containers with --network host find no outside name: start them"

@@ -1,22 +1,23 @@
 """Checks the way to another host (packet size and clock), and this host's own firewall. A finding is only a warning."""
 
 import os
-import re
 import socket
 import struct
-import subprocess
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
-from ringipam.kernel.bans import without_bans
-from ringipam.kernel.links import links
+from ringipam.kernel.addresses import addresses
+from ringipam.kernel.filter.read import Field
+from ringipam.kernel.filter.walk import ANYWHERE, Packet, verdict
+from ringipam.kernel.links import link_name, links
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.pings import Outcome, Ping, icmp_packet, ping_all
 from ringipam.kernel.routes import way_to
-from ringipam.model.address import address_text, family_of
+from ringipam.model.address import Cidr, address_text, family_of, to_address
 from ringipam.model.hostport import PORT_DEFAULT, parse_endpoint
+from ringipam.terminal.firewalls import hooks, rule_text
 from ringipam.terminal.paths import addresses_of
 
 SIZES = (9_000, 1_500, 1_480, 1_450, 1_420, 1_400, 1_380, 1_340, 1_280, 576)
@@ -28,13 +29,6 @@ TIMES = struct.Struct("!BxxxHxx4xI4x")
 DAY_S = 86_400
 CLOCK_WAIT_S = 0.5
 CLOCK_OFF_S_MAX = 5.0
-FIREWALLS = {
-    ("nft", "--terse", "list", "ruleset"): r"hook input(?:(?!\n\t}).)*\b(drop|reject)\b",
-    ("iptables-legacy", "--list-rules"): r"-P INPUT DROP|-A INPUT[^\n]*-j (DROP|REJECT)",
-}
-"""The commands that list the rules, each with what shows that incoming packets are filtered."""
-OPENED = rf"dports? .*\b{PORT_DEFAULT}\b.*(?i:accept)"
-PROTOCOL = r"\b(?:tcp|udp)\b"
 
 
 class Way(NamedTuple):
@@ -97,21 +91,35 @@ def _clock_ahead_s(address: int, wall_s: Callable[[], float]) -> float | None:
 
 
 def firewall_warnings(protocol: str) -> list[str]:
-    """Warn if this host filters incoming packets, and no rule names the port. Only another host could tell for sure."""
-    for command, filters in FIREWALLS.items():
-        with suppress(OSError, subprocess.TimeoutExpired):
-            rules = subprocess.run(command, capture_output=True, text=True, timeout=10, check=False).stdout
-            if re.search(filters, without_bans(rules, PORT_DEFAULT), re.DOTALL) and not is_opened(rules, protocol):
-                port = f"{PORT_DEFAULT}/{protocol}"
+    """Warn if this host may drop packets for the port. A rule that opens it to some senders is meant for the hosts."""
+    port = f"{PORT_DEFAULT}/{protocol}"
+    for family in 4, 6:
+        packets = _arriving(family, protocol)
+        is_opened = False
+        for firewall, hook in hooks("input", family):
+            outcomes = [verdict(firewall.rules_of, hook, packet) for packet in packets]
+            accepting = (rule for outcome in outcomes for rule in outcome.accepting)
+            if any(condition.field is Field.PORT for rule in accepting for condition in rule.conditions):
+                is_opened = True
+            elif dropping := [outcome.dropping[-1] for outcome in outcomes if not outcome.passes]:
                 return [
-                    f"this host's firewall has no rule that accepts {protocol.upper()} port {PORT_DEFAULT}, so other"
-                    f" hosts may not reach it. Open it, for example with `ufw allow {port}`, or `firewall-cmd"
-                    f" --permanent --add-port={port} && firewall-cmd --reload`"
+                    f"this host's firewall has no rule that accepts {protocol.upper()} port {PORT_DEFAULT} before"
+                    f" {rule_text(firewall, dropping[0])}, so other hosts may not reach it. Open it, for"
+                    f" example with `ufw allow {port}`, or `firewall-cmd --permanent --add-port={port} && firewall-cmd"
+                    " --reload`"
                 ]
+        if is_opened:  # the operator has chosen IPv4, and may keep IPv6 closed
+            break
     return []
 
 
-def is_opened(rules: str, protocol: str) -> bool:
-    """Whether a rule accepts the port for `tcp` or `udp`. A rule that names neither counts for both."""
-    named = (re.findall(PROTOCOL, rule) for rule in rules.splitlines() if re.search(OPENED, rule))
-    return any(not protocols or protocol in protocols for protocols in named)
+def _arriving(family: int, protocol: str) -> list[Packet]:
+    """Return a packet for each address of this host that other hosts may call."""
+    packets = []
+    with suppress(OSError), Netlink() as netlink:
+        for device, number, _ in addresses(netlink):
+            address = to_address(number)
+            if address.version == family and not (address.is_loopback or address.is_link_local):
+                target = Cidr(number, address.max_prefixlen)
+                packets.append(Packet(ANYWHERE[family], target, link_name(netlink, device), "", protocol, PORT_DEFAULT))
+    return packets

@@ -24,10 +24,10 @@ from ipaddress import ip_network
 from itertools import takewhile
 from typing import NamedTuple
 
-from ringipam.kernel.filter.blocks import Block, Walk
+from ringipam.kernel.filter.blocks import Block, blocking
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import Places, Ruleset
-from ringipam.kernel.filter.read import UNREADABLE, Rule, Verdict, from_iptables
+from ringipam.kernel.filter.read import UNREADABLE, Hook, Rule, Verdict, from_iptables
 from ringipam.kernel.programs import output_of
 from ringipam.model.address import Cidr
 
@@ -395,8 +395,9 @@ class _Table:
 
     def blocks(self, first: str, last: str, wanted: Opening) -> list[Block]:
         """Docker's own chains close its internal networks, and policy engines close what they are told to."""
-        walk = Walk(partial(self._rules_of, first, last), self._places(first, last), self._hook, self.drops)
-        found = dict.fromkeys(rule.text for rule in walk.blocking(wanted))
+        hook = Hook(self._hook.lower(), self._hook, f"-P {self._hook} DROP" if self.drops else "")
+        rules = blocking(partial(self._rules_of, first, last), self._places(first, last), hook, wanted)
+        found = dict.fromkeys(rule.text for rule in rules)
         own = (text for text in found if text.startswith(DOCKER_USER) or not _is_of_a_program(text))
         return [Block(f"-A {text}", f"the table {self._name} of {self._program}") for text in own]
 

@@ -25,14 +25,14 @@ from hashlib import blake2b
 from typing import NamedTuple, override
 
 from ringipam.kernel.filter import firewalld
-from ringipam.kernel.filter.blocks import Block, Walk
+from ringipam.kernel.filter.blocks import ANY_CONTAINER, Block, blocking
 from ringipam.kernel.filter.iptables import CONNECTED, HOOKS, NEIGHBOURS, ROUTED
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import HARMLESS, Places, Ruleset
-from ringipam.kernel.filter.read import UNREADABLE, Rule, from_nft
+from ringipam.kernel.filter.read import CHAIN, HAS_OWNER, HOOK, TABLE, UNREADABLE, Hook, Rule, from_nft, nft_firewall
+from ringipam.kernel.filter.walk import Packet, verdict
 from ringipam.kernel.netlink import DUMP, Netlink, attributes
 from ringipam.kernel.programs import output_of
-from ringipam.kernel.verdicts import accepts
 from ringipam.model.address import Cidr, address_text
 
 NETLINK_NETFILTER, RULES = 12, 1 << 6
@@ -57,10 +57,6 @@ CNI_MASQUERADE = "cni_plugins_masquerade"
 """The table for the option `ipMasq` of the CNI plugins."""
 POLICIES = ("kube-", "calico", "cilium", "antrea", "weave", "azure-npm", "ovn-")
 """Tables whose names begin like this keep containers apart on purpose."""
-TABLE = re.compile(r"^table (ip|ip6|inet) (\S+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
-HAS_OWNER = re.compile(r"^\tflags .*\bowner\b", re.MULTILINE)
-CHAIN = re.compile(r"^\tchain (\S+) \{[^\n]*\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
-HOOK = re.compile(r"\btype (\w+) hook (\w+)")
 RULE = re.compile(rf'^\t\t(.*?)(?: comment "({MARK}[^"]*)")? # handle (\d+)$', re.MULTILINE)
 FIRST = "between hosts "
 """In the marks of all our rules but those that pass the policy."""
@@ -174,7 +170,7 @@ def admit(opening: Opening, tables: KnownTables | None = None) -> dict[Table, Cl
             pairs = [(source, to) for source in inside for to in inside if source.family == to.family]
             if not HAS_OWNER.search(text):
                 closed[table] = Closed(str(error), _advice(table, text, pairs))
-            elif not _is_open(table, text, pairs):
+            elif not _is_open(table, text, pairs, opening.devices):
                 closed[table] = Closed(OWNED, _advice(table, text, pairs))
     return closed
 
@@ -192,20 +188,20 @@ def _admit(table: Table, text: str, mine: str, parts: Sequence[Opening]) -> Bloc
     other_hooks = [name for name, chain in chains.items() if HOOK.search(chain.body) and chain.hook != "forward"]
     ruleset = Ruleset(rules_of, present, other_hooks)
     wanted: dict[str, tuple[int, list[list[Json]]]] = {}
-    blocking: list[Rule] = []
+    blocks: list[Rule] = []
     for chain in chains.values():
         if first := [rule for part in parts for rule in _rules(table, chain.hook, part, internal)]:
             places = _places(chain, text, ruleset)
             wanted |= {name: (place, first) for name, place in places.items()}
-            walk = Walk(rules_of, places, chain.name, chain.drops)
-            blocking += [rule for part in parts for rule in walk.blocking(part)]
+            hook = Hook(chain.hook, chain.name, "policy drop" if chain.drops else "")
+            blocks += [rule for part in parts for rule in blocking(rules_of, places, hook, part)]
     commands: list[Json] = []
     for chain in chains.values():
         place, first = wanted.get(chain.name, (0, []))
         last = [rule for part in parts for rule in _past_the_policy(part)] if chain.drops else []
         commands += _commands(chain, mine, place, first, last)
     _change(commands)
-    return Block(blocking[0].text, f"the nftables table {table}") if blocking else None
+    return Block(blocks[0].text, f"the nftables table {table}") if blocks else None
 
 
 def _places(chain: _Chain, text: str, ruleset: Ruleset) -> Places:
@@ -216,15 +212,6 @@ def _places(chain: _Chain, text: str, ruleset: Ruleset) -> Places:
         zones = (name for name, _ in CHAIN.findall(text) if ZONE.fullmatch(name))
         return {zone: ruleset.places(zone)[zone] for zone in zones}
     return ruleset.places(chain.name)
-
-
-def firewalld_advice(ranges: Sequence[Cidr]) -> str:
-    """Say how to let containers out if firewalld rejects their packets, or return "". Raises OSError."""
-    if FIREWALLD not in _tables():
-        return ""
-    text = _listed(FIREWALLD)
-    is_open = _is_open(FIREWALLD, text, [(cidr, None) for cidr in ranges])
-    return "" if is_open else firewalld.advice(ranges, dict(CHAIN.findall(text)))
 
 
 def withdraw() -> bool:
@@ -247,11 +234,13 @@ def own_tables() -> list[str]:
     return []
 
 
-def _is_open(table: Table, text: str, pairs: Sequence[tuple[Cidr, Cidr | None]]) -> bool:
-    """Return whether each forward chain that drops has a rule that accepts packets between these pairs."""
-    chains = dict(CHAIN.findall(text))
-    names = [chain.name for chain in _chains(table, text) if chain.hook == "forward"]
-    return all(accepts(chains, name, *pair) for name in names for pair in pairs)
+def _is_open(table: Table, text: str, pairs: Sequence[tuple[Cidr, Cidr]], devices: Sequence[str]) -> bool:
+    """Return whether a table surely forwards the packets between these pairs, in and out of each device."""
+    firewall = nft_firewall(str(table), text, {})
+    ways = [way for device in devices or [""] for way in ((device, ANY_CONTAINER), (ANY_CONTAINER, device))]
+    packets = [Packet(*pair, *way) for pair in pairs for way in ways]
+    hooks = [hook for hook in firewall.hooks if hook.name == "forward"]
+    return all(verdict(firewall.rules_of, hook, packet).passes for hook in hooks for packet in packets)
 
 
 def _advice(table: Table, text: str, pairs: Sequence[tuple[Cidr, Cidr]]) -> str:

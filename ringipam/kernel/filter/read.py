@@ -4,7 +4,7 @@ It understands the tests that firewalls commonly have. Any other test gets the f
 """
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -23,19 +23,23 @@ class Verdict(Enum):
 class Field(Enum):
     SOURCE = auto()
     TARGET = auto()
+    TARGET_TYPE = auto()
     ARRIVAL = auto()
     EXIT = auto()
     STATE = auto()
     FAMILY = auto()
     PROTOCOL = auto()
-    SERVICE = auto()
-    """A port, a type of ICMP, or the mark of a Kubernetes Service."""
+    PORT = auto()
+    SOURCE_PORT = auto()
+    RARE = auto()
+    """A test that no ordinary packet of TCP or UDP meets: a type of ICMP, a flood, or a mark of kube-proxy."""
     OPAQUE = auto()
 
 
 class Condition(NamedTuple):
     field: Field
     values: Sequence[str] = ()
+    """A span is `FIRST-LAST`. A set whose elements are not known is `@NAME`."""
     is_negated: bool = False
 
 
@@ -54,17 +58,43 @@ RulesOf = Callable[[str], Sequence[Rule]]
 UNREADABLE = (Rule("", Verdict.UNKNOWN),)
 """The rules of a chain that cannot be listed."""
 
+
+class Hook(NamedTuple):
+    name: str
+    chain: str
+    """The chain in which its packets begin."""
+    drop_policy: str = ""
+    """The policy as it is listed, if it drops."""
+
+
+class Firewall(NamedTuple):
+    """A table of nftables, or the table `filter` of one variant of iptables."""
+
+    program: str
+    table: str
+    chains: Mapping[str, Sequence[Rule]]
+    hooks: Sequence[Hook]
+    is_owned: bool = False
+
+    def rules_of(self, chain: str) -> Sequence[Rule]:
+        return self.chains.get(chain, UNREADABLE)
+
+
 IPTABLES_WORD = re.compile(r'"(?:\\.|[^"\\])*"|\S+')
 IPTABLES_FIELDS = {
-    "-s": Field.SOURCE,
-    "-d": Field.TARGET,
+    **dict.fromkeys(("-s", "--src-range"), Field.SOURCE),
+    **dict.fromkeys(("-d", "--dst-range"), Field.TARGET),
+    "--dst-type": Field.TARGET_TYPE,
     "-i": Field.ARRIVAL,
     "-o": Field.EXIT,
     "-p": Field.PROTOCOL,
     **dict.fromkeys(("--ctstate", "--state"), Field.STATE),
-    **dict.fromkeys(("--dport", "--dports", "--sport", "--sports", "--ports", "--ctorigdstport"), Field.SERVICE),
+    **dict.fromkeys(("--dport", "--dports", "--ports", "--ctorigdstport"), Field.PORT),
+    **dict.fromkeys(("--sport", "--sports"), Field.SOURCE_PORT),
+    **dict.fromkeys(("-f", "--hitcount", "--hashlimit-above", "--connlimit-above"), Field.RARE),
 }
-KUBE_PROXY_MARK = "0x4000/0x4000"
+RARE_VALUES = "0x4000/0x4000", "0x8000/0x8000", "broadcast", "multicast"
+"""The marks of kube-proxy, and the types of packets for several hosts."""
 IPTABLES_VERDICTS = {
     "ACCEPT": Verdict.ACCEPT,
     "DROP": Verdict.DROP,
@@ -73,32 +103,62 @@ IPTABLES_VERDICTS = {
     **dict.fromkeys(("", "LOG", "NFLOG", "AUDIT", "TRACE", "MARK", "CONNMARK", "TCPMSS", "SET"), Verdict.NONE),
 }
 
+TABLE = re.compile(r"^table (ip|ip6|inet) (\S+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
+HAS_OWNER = re.compile(r"^\tflags .*\bowner\b", re.MULTILINE)
+CHAIN = re.compile(r"^\tchain (\S+) \{[^\n]*\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
+HOOK = re.compile(r"\btype (\w+) hook (\w+)")
 NFT_FIELDS = {
     **dict.fromkeys(("ip saddr", "ip6 saddr"), Field.SOURCE),
     **dict.fromkeys(("ip daddr", "ip6 daddr"), Field.TARGET),
+    "fib daddr type": Field.TARGET_TYPE,
     **dict.fromkeys(("iifname", "iif"), Field.ARRIVAL),
     **dict.fromkeys(("oifname", "oif"), Field.EXIT),
     **dict.fromkeys(("ct state", "ct status"), Field.STATE),
     **dict.fromkeys(("meta l4proto", "ip protocol", "ip6 nexthdr"), Field.PROTOCOL),
-    **dict.fromkeys(("tcp dport", "tcp sport", "th dport", "th sport"), Field.SERVICE),
-    **dict.fromkeys(("udp dport", "udp sport", "icmp type", "icmpv6 type"), Field.SERVICE),
+    **dict.fromkeys(("tcp dport", "udp dport", "th dport"), Field.PORT),
+    **dict.fromkeys(("tcp sport", "udp sport", "th sport"), Field.SOURCE_PORT),
     "meta nfproto": Field.FAMILY,
 }
-NFT_FAMILIES = {"ip": "ipv4", "ip6": "ipv6"}
-NFT_CONDITION = re.compile(rf"(?<!\S)({'|'.join(NFT_FIELDS)}) (!= )?(\{{[^}}]*\}}|\S+)")
+NFT_HEADERS = {"ip": Condition(Field.FAMILY, ["ipv4"]), "ip6": Condition(Field.FAMILY, ["ipv6"])}
+NFT_HEADERS |= {protocol: Condition(Field.PROTOCOL, [protocol]) for protocol in ("tcp", "udp")}
+NFT_FIELD = f"(?:{'|'.join(NFT_FIELDS)})"
+NFT_VALUE = r'\{[^}]*\}|[\w"@:]\S*(?: \. \S+)*'
+NFT_CONDITION = re.compile(rf"(?<!\S)(?<!\. )({NFT_FIELD})(?:( !=)|((?: \. {NFT_FIELD})*)) ({NFT_VALUE})")
+"""One field, perhaps negated, or several in one lookup: `ip protocol . th dport { tcp . 22, udp . 53 }`."""
+NFT_RARE = re.compile(
+    r"\b(icmp(v6)? type|limit rate over|ct count over|pkttype (\{ )?(broad|multi)cast|fib saddr .*oif missing)\b"
+)
+NFT_LIMIT = re.compile(r"\blimit rate \d+/\w+( burst \d+ packets)?")
 NFT_REMARK = re.compile(
     r'\bcomment "[^"]*"|\bcounter( packets \d+ bytes \d+| name \S+)?'
     r'|(?<!\S)log( prefix "[^"]*"| (level|group|snaplen|queue-threshold|flags( tcp| ip)?) \S+)*(?!\S)'
 )
 NFT_VERDICT = re.compile(r"(?:^| )(accept|drop|return|reject(?= with |$)|jump|goto|queue|vmap)(?: (.*))?$")
-NFT_VERDICTS = {
-    "accept": Verdict.ACCEPT,
-    "drop": Verdict.DROP,
-    "reject": Verdict.DROP,
-    "return": Verdict.RETURN,
-    "jump": Verdict.JUMP,
-    "goto": Verdict.GOTO,
-}
+NFT_VERDICTS = {verdict.name.lower(): verdict for verdict in Verdict} | {"reject": Verdict.DROP}
+
+
+def iptables_firewall(program: str, listing: str) -> Firewall:
+    """Read the output of `iptables -S`."""
+    chains: dict[str, list[Rule]] = {name: [] for name in re.findall(r"^-[PN] (\S+)", listing, re.MULTILINE)}
+    for text, chain in re.findall(r"^(-A (\S+).*)", listing, re.MULTILINE):
+        chains.setdefault(chain, []).append(from_iptables(text))
+    policies = re.findall(r"^(-P (\S+) (\S+))", listing, re.MULTILINE)
+    hooks = [Hook(chain.lower(), chain, text if policy == "DROP" else "") for text, chain, policy in policies]
+    return Firewall(program, "filter", chains, hooks)
+
+
+def nft_firewall(table: str, listing: str, sets: Mapping[str, str]) -> Firewall:
+    """Read the listing of a table. `sets` has the elements of named sets and maps, as `{ 22, 53 }`."""
+    chains: dict[str, list[Rule]] = {}
+    hooks = []
+    for chain, body in CHAIN.findall(listing):
+        chains[chain] = []
+        for text in re.findall(r"^\t\t(\S.*?)(?: # handle \d+)?$", body, re.MULTILINE):
+            expanded = re.sub(r"@(\S+)", lambda named: sets.get(named[1], named[0]), text)
+            chains[chain] += [rule._replace(text=text) for rule in from_nft(expanded, 0)]
+        if (hook := HOOK.search(body)) and "\tflags dormant" not in listing:
+            hooks.append(Hook(hook[2], chain, "policy drop" if "; policy drop;" in body else ""))
+    return Firewall("nft", table, chains, hooks, is_owned=bool(HAS_OWNER.search(listing)))
 
 
 def from_iptables(text: str) -> Rule:
@@ -111,10 +171,20 @@ def from_iptables(text: str) -> Rule:
             verdict = IPTABLES_VERDICTS.get(value, call)
             return Rule(text, verdict, conditions, value if verdict is call else "")
         if option.startswith("-") and option not in ("-m", "--comment"):
-            field = Field.SERVICE if value == KUBE_PROXY_MARK else IPTABLES_FIELDS.get(option, Field.OPAQUE)
-            values = [value.replace("+", "*")] if field in (Field.ARRIVAL, Field.EXIT) else value.lower().split(",")
-            conditions.append(Condition(field, values, is_negated=before == "!"))
+            conditions.append(_iptables_condition(option, value, is_negated=before == "!"))
     return Rule(text, Verdict.NONE, conditions)
+
+
+def _iptables_condition(option: str, value: str, *, is_negated: bool) -> Condition:
+    if option in ("--limit", "--limit-burst"):
+        return Condition(Field.RARE, is_negated=True)
+    if option == "--match-set":  # or of targets: either way it singles out some addresses
+        return Condition(Field.SOURCE, [f"@{value}"], is_negated)
+    field = IPTABLES_FIELDS.get(option, Field.RARE if value in RARE_VALUES else Field.OPAQUE)
+    if field in (Field.ARRIVAL, Field.EXIT):
+        return Condition(field, [value.replace("+", "*")], is_negated)
+    listed = value.replace(":", "-") if field in (Field.PORT, Field.SOURCE_PORT) else value.lower()
+    return Condition(field, listed.split(","), is_negated)
 
 
 def from_nft(text: str, handle: int) -> Iterator[Rule]:
@@ -137,13 +207,19 @@ def from_nft(text: str, handle: int) -> Iterator[Rule]:
 
 
 def _nft_conditions(tests: str) -> Iterator[Condition]:
-    if " . " in tests:  # several fields in one lookup
-        yield Condition(Field.OPAQUE)
-        return
-    for name, negation, listed in NFT_CONDITION.findall(tests):
-        if family := NFT_FAMILIES.get(name.split()[0]):
-            yield Condition(Field.FAMILY, [family])
-        field = Field.OPAQUE if listed.startswith("@") else NFT_FIELDS[name]
-        yield Condition(field, re.findall(r'[^\s{},"]+', listed), is_negated=bool(negation))
-    if NFT_CONDITION.sub("", tests).strip():
+    if NFT_RARE.search(tests):
+        yield Condition(Field.RARE)
+    if NFT_LIMIT.search(tests):
+        yield Condition(Field.RARE, is_negated=True)
+    for first, negation, further, listed in NFT_CONDITION.findall(tests):
+        names = (first + further).split(" . ")
+        elements = [element.split(" . ") for element in re.findall(r"[^\s{},]+(?: \. [^\s{},]+)*", listed)]
+        if further and len(elements) > 1:  # each field may fit another element
+            yield Condition(Field.OPAQUE)
+        for column, name in enumerate(names):
+            if implied := NFT_HEADERS.get(name.split()[0]):
+                yield implied
+            values = [parts[column].strip('"') if len(parts) == len(names) else listed for parts in elements]
+            yield Condition(NFT_FIELDS[name], values, bool(negation))
+    if NFT_LIMIT.sub("", NFT_CONDITION.sub("", tests)).strip():
         yield Condition(Field.OPAQUE)

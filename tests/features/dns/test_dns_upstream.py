@@ -235,3 +235,19 @@ def test_the_printed_rule_opens_a_firewall(site: Site, closing: str) -> None:
 
     until("questions pass", lambda: short(inside, "web") == short(inside, "+tcp", "web") == [web])
     assert dns(host, "connect-docker", "--dry-run")["dns"] == [SERVER]
+
+
+def test_a_firewall_that_opens_dns_in_a_set_of_ports_needs_no_rule_and_no_second_server(site: Site) -> None:
+    host, _ = site.machines
+    host.launch(*DNS)
+    chain = "chain in { type filter hook input priority 0; policy drop; th dport { 22, 67 } accept; }"
+    host.run("nft", f"table inet own {{ {chain}; }}")
+    closed = dns(host, "connect-docker", "--dry-run")
+    assert closed["dns"] == [SERVER, UPSTREAM]
+    assert "may drop the questions of containers, by `policy drop` in the nftables table inet own" in str(closed)
+
+    host.run("nft", "add rule inet own in meta l4proto { tcp, udp } th dport { 53, 67 } accept")
+
+    opened = dns(host, "connect-docker", "--dry-run")
+    assert opened["dns"] == [SERVER]
+    assert "firewall" not in str(opened["warnings"])

@@ -13,7 +13,6 @@ from lab import Lab
 from rulesets import drop_foreign_addresses
 
 from ringipam.features import FEATURES
-from ringipam.features.setup.checks import is_opened
 from ringipam.kernel.wireguard import is_in_kernel
 
 pytestmark = [pytest.mark.long, pytest.mark.feature("routes")]
@@ -137,18 +136,3 @@ def test_a_host_without_wireguard_proposes_no_tunnels_and_says_what_to_install(h
     assert "this host has no WireGuard, so tunnels are not proposed" in screen
     assert "tunnels" not in tomllib.loads(h1.files()[CONFIG].decode())
     assert "apt install wireguard-go" in str(h2.json(*SETUP, "--tunnels", "--dry-run")["warnings"])
-
-
-@pytest.mark.parametrize(
-    ("rule", "protocols"),
-    [
-        ("tcp dport 6783 accept", ["tcp"]),
-        ("udp dport { 53, 6783 } counter accept", ["udp"]),
-        ("meta l4proto { tcp, udp } th dport 6783 accept", ["tcp", "udp"]),
-        ("th dport 6783 accept", ["tcp", "udp"]),
-        ("-A INPUT -p udp -m udp --dport 6783 -j ACCEPT", ["udp"]),
-        ("tcp dport 6783 accept\nudp dport 67830 accept", ["tcp"]),
-    ],
-)
-def test_a_rule_opens_the_port_only_for_its_protocol(rule: str, protocols: list[str]) -> None:
-    assert [protocol for protocol in ("tcp", "udp") if is_opened(rule, protocol)] == protocols

@@ -42,7 +42,7 @@ def obstacles(planned: Installation, bin_dir: Path, conf_dir: Path, socket: Path
             )
         if not in_container and all(engine.name != "k3s" for engine in users):  # k3s brings its own iptables
             found += _of_iptables(network, subnets, [directory for engine in users for directory in engine.bin_dirs])
-        found += dropped(subnets, has_routes=ring.has_routes)
+        found += dict.fromkeys(dropped(subnets, has_routes=ring.has_routes))  # once, even for several subnets
     return found
 
 
