@@ -13,8 +13,9 @@ from collections.abc import Iterable, Iterator
 
 from ringipam.features.guests.table import GUESTS
 from ringipam.kernel.filter.elements import Element
+from ringipam.kernel.filter.hooks import Chain
 from ringipam.kernel.filter.nftables import PROTOCOLS
-from ringipam.kernel.filter.table import members
+from ringipam.kernel.filter.text import block, members
 from ringipam.kernel.netlink import pack_address, read_address
 from ringipam.kernel.ports import LOOPBACK, Published
 from ringipam.model.address import address_text, family_of
@@ -51,50 +52,39 @@ def elements_of(ports: Iterable[Published]) -> set[Element]:
 
 def content(ports: Iterable[Published]) -> str:
     elements = sorted(elements_of(ports))
-    lines = []
+    parts = []
     for name, (kind, fields) in SETS.items():
-        lines += [f"{kind} {name} {{", f"typeof {fields}"]
+        lines = [f"typeof {fields}"]
         if texts := [_text(element) for element in elements if element.set_name == name]:
             lines.append(f"elements = {members(texts)}")
-        lines.append("}")
-    for name, rules in _chains().items():
-        lines += [f"chain {name} {{", *rules, "}"]
-    return "\n".join(lines)
+        parts.append(block(f"{kind} {name}", lines))
+    parts += (chain.text(rules) for chain, rules in _chains().items())
+    return "".join(parts)
 
 
-def _chains() -> dict[str, list[str]]:
+def _chains() -> dict[Chain, Iterable[str]]:
     answers = f"iifgroup {GUESTS} ct direction reply ct status dnat"
     translated = f"oifgroup != {GUESTS} ct direction original ct status dnat"
     return {
-        "arriving": ["type nat hook prerouting priority -101", *_translations()],
-        "from_this_host": [
-            "type nat hook output priority -101",
+        Chain.PORTS_ARRIVING: _translations(),
+        Chain.PORTS_FROM_THIS_HOST: [
             *_translations(),
             f"{WITH_PORTS} ip saddr {GATEWAY} ip daddr {LOOPBACK} dnat ip to {PORT} map @targets4",
         ],
-        "sources": [
-            "type nat hook postrouting priority 97",  # before other tables, which keep the source among containers
+        Chain.PORT_SOURCES: [
             f"oifgroup {GUESTS} ct original ip saddr {LOOPBACK} snat ip to {GATEWAY}",
             *(f"{ip} saddr . {ip} daddr @to_itself{family} masquerade" for family, ip in PROTOCOLS.items()),
         ],
-        "ended": [
-            "type filter hook postrouting priority 0",
-            # While nobody keeps this table, a port outlives its guest. The address may have a new holder elsewhere.
-            *(f"{translated} {ip} daddr . {ip} daddr @to_itself{family} drop" for family, ip in PROTOCOLS.items()),
+        # While nobody keeps this table, a port outlives its guest. The address may have a new holder elsewhere.
+        Chain.PORTS_ENDED: [
+            f"{translated} {ip} daddr . {ip} daddr @to_itself{family} drop" for family, ip in PROTOCOLS.items()
         ],
-        "from_loopback": [
-            "type filter hook output priority -150",
-            # An answer to another program may have a published port as its destination, by chance.
-            f"ip saddr {LOOPBACK} ip daddr {LOOPBACK} ct direction original {PORT} @at_loopback ip saddr set {GATEWAY}",
+        # An answer to another program may have a published port as its destination, by chance.
+        Chain.PORTS_FROM_LOOPBACK: [
+            f"ip saddr {LOOPBACK} ip daddr {LOOPBACK} ct direction original {PORT} @at_loopback ip saddr set {GATEWAY}"
         ],
-        "before_routing": [
-            "type filter hook prerouting priority -99",
-            f"{answers} ip daddr {LOOPBACK} ip daddr set {GATEWAY}",
-        ],
-        "to_loopback": [
-            "type filter hook input priority 150",
-            f"{answers} ip saddr {LOOPBACK} ip daddr {GATEWAY} ip daddr set {LOOPBACK}",
-        ],
+        Chain.PORTS_BEFORE_ROUTING: [f"{answers} ip daddr {LOOPBACK} ip daddr set {GATEWAY}"],
+        Chain.PORTS_TO_LOOPBACK: [f"{answers} ip saddr {LOOPBACK} ip daddr {GATEWAY} ip daddr set {LOOPBACK}"],
     }
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ringipam.kernel.filter.elements import Element
 from ringipam.kernel.filter.nftables import PROTOCOLS
-from ringipam.kernel.filter.table import members
+from ringipam.kernel.filter.text import block, members
 from ringipam.model.address import Cidr, Range, to_address
 from ringipam.model.networks import Networks
 
@@ -58,7 +58,7 @@ class SubnetSet(NamedTuple):
     def declaration(self, keys: Iterable[Key]) -> str:
         kind = " . ".join(f"ipv{self.family}_addr" for _ in self.lengths)
         elements = (" . ".join(str(to_address(subnet.start)) for subnet in key) for key in keys)
-        return f"set {self.name} {{ type {kind}; elements = {members(elements)}; }}"
+        return block(f"set {self.name}", [f"type {kind}", f"elements = {members(elements)}"])
 
     def _mask(self, length: int) -> IPv4Address | IPv6Address:
         if self.family == 4:

@@ -2,7 +2,7 @@
 
 Between hosts: Docker drops packets that other hosts forward to its containers. Docker and CNI plugins also replace the
 source address of packets that leave a host. So we call a chain before their masquerading. In FORWARD, the call stands
-behind all rules that may drop, and overrides only defaults (firewall_places.py). Docker 28 has its defaults in the
+behind all rules that may drop, and overrides only defaults (places.py). Docker 28 has its defaults in the
 chain DOCKER and in `raw`, so we stand right before them. Before we accept a packet, we show it to the chain in which
 Docker closes its `--internal` networks.
 
@@ -25,6 +25,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from ringipam.kernel.filter.blocks import Block, blocking
+from ringipam.kernel.filter.hooks import HOOKS
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import Places, Ruleset
 from ringipam.kernel.filter.read import UNREADABLE, Hook, Rule, Verdict, from_iptables
@@ -37,9 +38,6 @@ ENDS = "", "-TO", "-NET", "-OTHER"
 """Each chain that we call has a second one for the destinations. It may have one for networks, and one that tells
 packets for another container from those for the sender itself."""
 PROGRAMS = {4: "iptables", 6: "ip6tables"}
-HOOKS = {"filter": "FORWARD", "nat": "POSTROUTING", "raw": "PREROUTING", "mangle": "FORWARD"}
-"""Table → the chain from which ours are called. Ours are in `raw` only if others are there, as since Docker 28, and in
-`mangle` only for a tunnel."""
 OTHER_HOOKS = "INPUT", "OUTPUT"
 """Of the table `filter`."""
 MASQUERADED = "-m addrtype --src-type LOCAL", "-m conntrack --ctstate DNAT"

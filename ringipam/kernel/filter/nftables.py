@@ -2,7 +2,7 @@
 
 Each table decides for itself: a packet that one accepts can be dropped by the next. So a table of our own would not
 help. Our rules go into each chain that could drop or masquerade such packets, and a comment marks them. Where forwarded
-packets are filtered, they stand behind an administrator's rules, and override only defaults (firewall_places.py).
+packets are filtered, they stand behind an administrator's rules, and override only defaults (places.py).
 Elsewhere, and in the tables of Docker and Podman, they are at the top. The program that made the table may remove them
 at any time, or own the table, so that nobody else can change it.
 
@@ -26,7 +26,8 @@ from typing import NamedTuple, override
 
 from ringipam.kernel.filter import firewalld
 from ringipam.kernel.filter.blocks import ANY_CONTAINER, Block, blocking
-from ringipam.kernel.filter.iptables import CONNECTED, HOOKS, NEIGHBOURS, ROUTED
+from ringipam.kernel.filter.hooks import HOOKS
+from ringipam.kernel.filter.iptables import CONNECTED, NEIGHBOURS, ROUTED
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import HARMLESS, Places, Ruleset
 from ringipam.kernel.filter.read import CHAIN, HAS_OWNER, HOOK, TABLE, UNREADABLE, Hook, Rule, from_nft, nft_firewall
@@ -156,7 +157,7 @@ class KnownTables:
 
 
 def admit(opening: Opening, tables: KnownTables | None = None) -> dict[Table, Closed | Block]:
-    """Like `firewall.admit`; it changes only what is missing. Returns the tables that stay closed."""
+    """Like `iptables.admit`; it changes only what is missing. Returns the tables that stay closed."""
     closed: dict[Table, Closed | Block] = {}
     for table in (tables or _tables)():
         text = ""
@@ -228,7 +229,7 @@ def withdraw() -> bool:
 
 
 def own_tables() -> list[str]:
-    """Return the names of the tables that daemons have made (own_table.py)."""
+    """Return the names of the tables that daemons have made (table.py)."""
     with suppress(OSError):  # there is no such program, or the kernel has no nftables
         return re.findall(rf"^table inet ({MARK}\S+)$", output_of("nft", "list", "tables"), re.MULTILINE)
     return []
@@ -359,7 +360,7 @@ def _rules(table: Table, hook: str, wanted: Opening, internal: Sequence[str]) ->
     if hook == "postrouting":
         # nft would list `== 0` with the operator `!`. Podman's netavark cannot parse that, and starts no container.
         untranslated = _match({"&": [{"ct": {"key": "status"}}, "dnat"]}, "dnat", "!=")
-        # As in firewall.py, a translated packet keeps its source only between routed containers. A container that
+        # As in iptables.py, a translated packet keeps its source only between routed containers. A container that
         # reaches itself needs another source, which any table may give it, except that of `ipMasq`.
         exits = [*wanted.devices, _pattern(ROUTED)] if table.name == CNI_MASQUERADE else wanted.devices
         return [
@@ -370,7 +371,7 @@ def _rules(table: Table, hook: str, wanted: Opening, internal: Sequence[str]) ->
     if wanted.hosts:
         pairs.append([_within("saddr", wanted.hosts), *containers("daddr"), ACCEPT])
         pairs.append([*containers("saddr"), _within("daddr", wanted.hosts), ACCEPT])
-    # Inside a network, also for internal bridges. As in firewall.py, one end is ours or leads to another host.
+    # Inside a network, also for internal bridges. As in iptables.py, one end is ours or leads to another host.
     ends = [*wanted.devices, *map(_pattern, CONNECTED)] if wanted.networks else []
     sides = ("iifname",) if hook == "prerouting" else ("iifname", "oifname")
     rules = [

@@ -1,4 +1,4 @@
-"""What the firewalls of a host are to let pass. `firewall.py` says it to iptables, and `nftables.py` to nftables."""
+"""What the firewalls of a host are to let pass. `iptables.py` says it to iptables, and `nftables.py` to nftables."""
 
 from collections.abc import Sequence
 from typing import NamedTuple

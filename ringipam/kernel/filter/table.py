@@ -1,12 +1,9 @@
 """A table of nftables that belongs to the daemon. It is replaced as a whole, and outlasts the daemon."""
 
-import json
-from collections.abc import Iterable
 from contextlib import suppress
 
 from ringipam.kernel.filter.nftables import MARK, own_tables
 from ringipam.kernel.programs import output_of
-from ringipam.model.address import address_text, family_of
 
 
 class OwnTable:
@@ -40,19 +37,3 @@ def is_accepted(content: str) -> bool:
         output_of("nft", "--check", "--file", "-", text=f"table inet {MARK}check {{\n{content}\n}}\n")
         return True
     return False
-
-
-def spans(all_spans: Iterable[tuple[int, int]], family: int) -> str:
-    """Return the spans of a family as a set, or "" if there are none."""
-    ends = [dict.fromkeys((start, end - 1)) for start, end in all_spans if family_of(start) == family]
-    return members("-".join(map(address_text, pair)) for pair in ends) if ends else ""
-
-
-def members(elements: Iterable[object]) -> str:
-    """Return a set in the language of `nft`. It must not be empty."""
-    return f"{{ {', '.join(map(str, elements))} }}"
-
-
-def quoted(interfaces: Iterable[str]) -> str:
-    """Return the names of interfaces as a set."""
-    return members(json.dumps(name, ensure_ascii=False) for name in sorted(interfaces))

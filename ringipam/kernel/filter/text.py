@@ -1,0 +1,33 @@
+"""Pieces of rules in the language of `nft`, for the features' tables. It does no I/O."""
+
+import json
+from collections.abc import Collection, Iterable
+
+from ringipam.model.address import address_text, family_of
+
+
+def block(head: str, lines: Iterable[str]) -> str:
+    """Return a table, a chain or a named set."""
+    return "\n".join((f"{head} {{", *lines, "}\n"))
+
+
+def drop_forged(packets: str, uplinks: Collection[str] = ()) -> str:
+    """Return a rule that drops these packets if the route to their source leaves by another interface than theirs."""
+    local = f" iifname != {quoted(uplinks)}" if uplinks else ""
+    return f"{packets}{local} fib saddr . iif oif missing drop"
+
+
+def spans(all_spans: Iterable[tuple[int, int]], family: int) -> str:
+    """Return the spans of a family as a set, or "" if there are none."""
+    ends = [dict.fromkeys((start, end - 1)) for start, end in all_spans if family_of(start) == family]
+    return members("-".join(map(address_text, pair)) for pair in ends) if ends else ""
+
+
+def members(elements: Iterable[object]) -> str:
+    """Return a set in the language of `nft`. It must not be empty."""
+    return f"{{ {', '.join(map(str, elements))} }}"
+
+
+def quoted(interfaces: Iterable[str]) -> str:
+    """Return the names of interfaces as a set."""
+    return members(json.dumps(name, ensure_ascii=False) for name in sorted(interfaces))
