@@ -28,6 +28,7 @@ from ringipam.model.address import Cidr
 from ringipam.model.config import Config
 from ringipam.model.docker import DockerNetwork
 from ringipam.model.endpoint import Endpoint
+from ringipam.model.hostport import parse_endpoint
 from ringipam.node.node import Node
 from ringipam.server.callers import Hooks
 from ringipam.server.routes import Asker, Route
@@ -62,6 +63,7 @@ class Host:
         self.node = node
         self.config = node.config
         """As it was at the start."""
+        self.port = parse_endpoint(node.config.listen_on)[1]
         self.table = table
         self.presence = presence
         self.announcements = Announcements(table)

@@ -1,8 +1,7 @@
 """Keeps the table of the guests' rules. It observes the ring and the host, and table.py says what follows from that."""
 
 from collections.abc import Collection
-from contextlib import ExitStack, suppress
-from math import inf
+from contextlib import suppress
 
 import trio
 
@@ -15,15 +14,13 @@ from ringipam.host.addresses import addresses_of_hosts, version_of_hosts
 from ringipam.host.upkeep import Problems, next_change, running
 from ringipam.kernel import guests
 from ringipam.kernel.exits import InterfaceChanges, read_interfaces
-from ringipam.kernel.filter import nftables
-from ringipam.kernel.filter.changes import RuleChanges
-from ringipam.kernel.filter.table import OwnTable
+from ringipam.kernel.filter.loop import Pace, follow_rules
+from ringipam.kernel.filter.table import OwnTable, table_name
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import parse_address
-from ringipam.model.hostport import parse_endpoint
 
-PAUSE_S, RETRY_S = 0.1, 5.0
-"""The least time between two looks at the table, and the time after a failure."""
+PAUSE_S = 0.1
+PACE = Pace(least_s=PAUSE_S, most_s=PAUSE_S)
 START_S = 1.0
 """How long the first table waits for what the routes know."""
 
@@ -78,7 +75,7 @@ class TableKeeper:
         self._host = host
         self._forwarding = Forwarding(host.config.data_dir)
         self._observer = Observer(host, self._forwarding)
-        self._table = OwnTable(f"{nftables.MARK}{parse_endpoint(host.config.listen_on)[1]}-guests")
+        self._table = OwnTable(table_name(host.port, "guests"))
         self._written: TablePlan | None = None
         self._writing = trio.Lock()
         self._started_s = trio.current_time()
@@ -139,18 +136,4 @@ class TableKeeper:
                     await next_change(changes)
 
         async with running(follow_bridges):
-            with ExitStack() as stack:
-                changes = None
-                with suppress(OSError):  # the kernel has no nftables, which `_apply` reports
-                    changes = stack.enter_context(RuleChanges())
-                while True:
-                    news.take()
-                    if changes is not None:
-                        changes.any()
-                    is_done = await self._apply()
-                    await trio.sleep(PAUSE_S)
-                    with news.until_changed(inf if is_done else trio.current_time() + RETRY_S):
-                        if changes:
-                            await trio.lowlevel.wait_readable(changes)
-                        else:
-                            await trio.sleep_forever()
+            await follow_rules(self._apply, PACE, news)

@@ -8,7 +8,7 @@ the ports of the last holder of its address have ended.
 
 import shutil
 from collections.abc import Collection
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 
 import trio
@@ -18,16 +18,16 @@ from ringipam.features.guests import port_table
 from ringipam.host import Host
 from ringipam.host.upkeep import Problems, running
 from ringipam.kernel import conntrack
-from ringipam.kernel.filter import nftables
-from ringipam.kernel.filter.elements import SetTable, has_table
+from ringipam.kernel.filter.elements import Difference
+from ringipam.kernel.filter.loop import Pace, keep_looking
+from ringipam.kernel.filter.table import OwnTable, table_name
 from ringipam.kernel.netlink import Changes
 from ringipam.kernel.ports import Published, PublishedPorts, is_published_at
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import family_of
-from ringipam.model.hostport import parse_endpoint
+from ringipam.node.watches import Watch
 
-PAUSE_S, RETRY_S = 0.02, 5.0
-"""The least time between two looks of the loop, and the time after a failure."""
+PACE = Pace(least_s=0.02, most_s=0.02, retry_s=0, backoff_s=5.0)
 SWEEP_PAUSE_S = 0.2
 """A sweep lists all tracked connections."""
 WHAT = "published ports"
@@ -38,19 +38,17 @@ class PortKeeper:
         """`stack` closes its sockets."""
         self._host = host
         self._stack = stack
-        self._name = f"{nftables.MARK}{parse_endpoint(host.config.listen_on)[1]}-ports"
         self._links: PublishedPorts | None = None
-        self._table: SetTable | None = None
-        """None while there has been no table."""
+        self._table = OwnTable(table_name(host.port, "ports"))
+        stack.callback(self._table.close)
         self._wanted: frozenset[Published] = frozenset()
         self._written: frozenset[Published] = frozenset()
-        self._is_intact = True
-        """Whether the table has `_written`."""
         self._writing = trio.Lock()
         self._unswept: set[int] = set()
         """The ports of UDP that have changed."""
         self._has_unswept = trio.Event()
-        self._news = trio.Event()
+        self._news = Watch()
+        self._news.take()  # the loop begins with the first `wake`
         self._problems = Problems()
         host.warn_by(lambda: list(self._problems.values()))
 
@@ -58,19 +56,18 @@ class PortKeeper:
         """Remove the ports of guests that have ended since the last run, before others can get their addresses."""
         if self._host.config.routes == "off" or shutil.which("nft") is None:
             return
-        with suppress(OSError):  # the kernel has no nftables, or the daemon no right
-            self._is_intact = not await in_worker(has_table, self._name)
-        if has_guests or not self._is_intact:
+        await self._table.look_for_earlier_run()
+        if has_guests or not self._table.is_intact():
             await self._apply()
-            self._news.set()
+            self._news.wake()
 
     async def ensure(self, addresses: Collection[int]) -> None:
         """Return once just the right ports lead to these addresses. Raises NotReadyError."""
-        followed = self._links, self._table
+        followed = self._changes()
         with trio.CancelScope(shield=True):  # it takes the messages that would wake the loop
             is_done = await self._apply()
-        if not is_done or followed != (self._links, self._table):
-            self._news.set()
+        if not is_done or followed != self._changes():
+            self._news.wake()
         if not is_done and any(port.address in addresses for port in self._wanted | self._written):
             raise NotReadyError(self._problems[WHAT])
 
@@ -78,21 +75,10 @@ class PortKeeper:
         """Look after each change of a link or of nftables, until cancelled."""
         await self._news.wait()
         async with running(self._sweep):
-            while True:
-                self._news = trio.Event()
-                if await self._apply():
-                    await trio.sleep(PAUSE_S)
-                    await self._wait([changes for changes in (self._links, self._table) if changes])
-                else:
-                    await trio.sleep(RETRY_S)
+            await keep_looking(self._apply, PACE, self._news, self._changes)
 
-    async def _wait(self, all_changes: Collection[Changes]) -> None:
-        async def wake_by(changes: Changes) -> None:
-            await trio.lowlevel.wait_readable(changes)
-            self._news.set()
-
-        async with running(*(partial(wake_by, changes) for changes in all_changes)):
-            await self._news.wait()
+    def _changes(self) -> list[Changes | None]:
+        return [self._links, self._table.changes]
 
     async def _apply(self) -> bool:
         """Returns whether the table is as it should be."""
@@ -100,9 +86,8 @@ class PortKeeper:
             with self._problems.reporting(WHAT):
                 self._links = self._links or self._stack.enter_context(PublishedPorts())
                 self._wanted = self._links.read()
-                if self._table and self._table.any():
-                    self._is_intact = False
-                if not self._is_intact or (self._wanted is not self._written and self._wanted != self._written):
+                is_same = self._wanted is self._written or self._wanted == self._written
+                if not (self._table.is_intact() and is_same):
                     await self._write()
                 self._written = self._wanted
                 return True
@@ -110,25 +95,14 @@ class PortKeeper:
 
     async def _write(self) -> None:
         changed = self._wanted ^ self._written
-        can_change = self._is_intact and self._table is not None
-        self._is_intact = False
-        self._table = self._table or self._stack.enter_context(SetTable(self._name))
-        if can_change:
-            with suppress(OSError):  # a flush has come between, or the change is too large for one message
-                await self._change(self._table, {port.address for port in changed})
-                self._is_intact = True
-        if not self._is_intact:
-            await in_worker(self._table.write, port_table.content(self._wanted) if self._wanted else "")
-            self._is_intact = True
+        addresses = {port.address for port in changed}
+        old = port_table.elements_of(port for port in self._written if port.address in addresses)
+        new = port_table.elements_of(port for port in self._wanted if port.address in addresses)
+        if not await self._table.update(Difference(old - new, new - old), partial(port_table.content, self._wanted)):
             changed = self._wanted | self._written
         self._unswept.update(port.number for port, _, _ in changed if port.protocol == "udp")
         if self._unswept:
             self._has_unswept.set()
-
-    async def _change(self, table: SetTable, addresses: Collection[int]) -> None:
-        old = port_table.elements_of(port for port in self._written if port.address in addresses)
-        new = port_table.elements_of(port for port in self._wanted if port.address in addresses)
-        await in_worker(table.change, old - new, new - old)
 
     async def _sweep(self) -> None:
         """A steady flow of UDP would keep its first translation, or the lack of one, for ever."""

@@ -51,7 +51,9 @@ def elements_of(ports: Iterable[Published]) -> set[Element]:
 
 
 def content(ports: Iterable[Published]) -> str:
-    elements = sorted(elements_of(ports))
+    """Return the content of the table, or "" without ports."""
+    if not (elements := sorted(elements_of(ports))):
+        return ""
     parts = []
     for name, (kind, fields) in SETS.items():
         lines = [f"typeof {fields}"]

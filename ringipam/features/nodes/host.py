@@ -14,7 +14,7 @@ from ringipam.features.nodes.requests import AreNodesWanted, DeclareNode, DialNo
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, logger, running
 from ringipam.kernel.workers import in_worker
-from ringipam.model.hostport import format_endpoint, parse_endpoint
+from ringipam.model.hostport import format_endpoint
 
 Step = Callable[[], Awaitable[float]]
 """Does some work, and returns the seconds until it is due again."""
@@ -45,7 +45,7 @@ class _Nodes:
     def __init__(self, host: Host) -> None:
         self._node = host.node
         self._name = host.config.name
-        self._port = parse_endpoint(host.config.listen_on)[1]
+        self._port = host.port
         self._server = ApiServer(host.config.kubernetes_account)
         self._failures: dict[Step, str] = {}
         """Why the API server has failed each step the last time."""

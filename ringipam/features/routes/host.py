@@ -36,7 +36,6 @@ from ringipam.host.strangers import RESOLV_CONF
 from ringipam.host.upkeep import Problems, running
 from ringipam.kernel.routes import NetworkChanges
 from ringipam.model.address import Cidr
-from ringipam.model.hostport import parse_endpoint
 from ringipam.node.clock import next_round_s
 
 PAUSE_S = 0.5
@@ -82,7 +81,6 @@ def _no_inputs(_peer: object) -> None:
 
 class RouteKeeper:
     def __init__(self, host: Host) -> None:
-        port = parse_endpoint(host.config.listen_on)[1]
         self.mode = host.config.route_mode
         """`direct`, `export` or `off`."""
         self._host = host
@@ -91,11 +89,11 @@ class RouteKeeper:
         """Wakes the loop."""
         self._table = RouteTable(host.table.netlink, self._let_requests_pass, host.presence.is_alone)
         self._entries = Entries(host.config.name, self._table)
-        self.firewalls = Firewalls(self._problems, port)
+        self.firewalls = Firewalls(self._problems, host.port)
         self.tunnel = TunnelKeeper(host, self._problems, self._news.wake)
         self.stranded = StrandedConnections(host.table.netlink)
         self.observers = Observers(host, self._entries, self.tunnel.move, self._news.wake)
-        self._planner = Planner(self.mode, port)
+        self._planner = Planner(self.mode, host.port)
         self._plan = Plan()
         self._planned_for: object = None
         """The `_version` on which the plan rests."""

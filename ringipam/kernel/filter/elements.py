@@ -1,30 +1,16 @@
-"""A table of the daemon whose named sets change often (linux/netfilter/nf_tables.h).
-
-`nft` writes the whole table, which takes longer with each element. Single elements change by netlink, in a fraction of
-a millisecond. The kernel's messages tell whether another program has touched the table, so it is never listed again.
-"""
+"""Changes single elements of a table's named sets by netlink (linux/netfilter/nf_tables.h)."""
 
 import errno
 import os
 import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import NamedTuple, override
 
 from ringipam.kernel.filter.changes import RuleChanges, writer_of_elements
 from ringipam.kernel.filter.nftables import NETLINK_NETFILTER
-from ringipam.kernel.filter.table import OwnTable
-from ringipam.kernel.netlink import (
-    CREATE,
-    HEADER,
-    RECEIVE_BYTES,
-    REQUEST,
-    Netlink,
-    attribute,
-    ignoring,
-    nested,
-)
+from ringipam.kernel.netlink import CREATE, HEADER, RECEIVE_BYTES, REQUEST, Netlink, attribute, ignoring, nested
 
 BEGIN, END = 0x10, 0x11
 GET_TABLE = 0xA01
@@ -36,7 +22,6 @@ TABLE, SET = 1, 2
 ELEMENTS, ELEMENT = 3, 1
 KEY, DATA = 1, 2
 VALUE = 1
-TRIES = 5
 SO_RCVBUFFORCE, QUEUE_BYTES = 33, 32 << 20
 """Room for the messages about another large table. If they were lost, two tables could rewrite each other for ever."""
 REGISTER_BYTES = 4
@@ -51,6 +36,11 @@ class Element(NamedTuple):
     data: tuple[bytes, ...] = ()
 
 
+class Difference(NamedTuple):
+    removed: Collection[Element]
+    added: Collection[Element]
+
+
 def has_table(name: str) -> bool:
     """It runs no program. Raises OSError."""
     with Netlink(NETLINK_NETFILTER) as netlink, ignoring(errno.ENOENT):
@@ -58,8 +48,8 @@ def has_table(name: str) -> bool:
     return False
 
 
-class SetTable(RuleChanges):
-    """Its descriptor is readable after a change of nftables. Each method raises OSError, and all but `any` block."""
+class TableSockets(RuleChanges):
+    """Writes the elements of a table, and notices who else changes the table. Each method raises OSError."""
 
     def __init__(self, name: str) -> None:
         super().__init__()
@@ -76,31 +66,19 @@ class SetTable(RuleChanges):
 
     @override
     def any(self) -> bool:
-        """Return whether another program may have changed the table since the last call, or since `write`."""
-        writers = self._writers()
+        """Return whether another program may have changed the table since the last call."""
+        writers = self.writers()
         return writers is None or bool(writers - {self._writer.getsockname()[0]})
 
-    def write(self, content: str) -> None:
-        """Replace the table. "" deletes it."""
-        for _ in range(TRIES):
-            self._receive()
-            OwnTable(self._name).keep(content)
-            writers = self._writers()
-            if writers is None:  # the messages about a large table do not fit into the socket
-                if has_table(self._name) == bool(content):
-                    return
-            elif len(writers) <= 1:
-                return
-        raise OSError("another program keeps changing the table")
-
-    def _writers(self) -> set[int] | None:
+    def writers(self) -> set[int] | None:
         """Return the sockets that have changed the table since the last call, or None if messages were lost."""
         if (received := self._receive()) is None:
             return None
         return {HEADER.unpack_from(data)[4] for data in received if _terminated(self._name) in data}
 
-    def change(self, removed: Iterable[Element], added: Iterable[Element]) -> None:
-        """Make all of these changes, or none."""
+    def apply(self, difference: Difference) -> None:
+        """Make all of these changes, or none. Blocks."""
+        removed, added = difference
         batch = [
             _message(BEGIN, OF_NFTABLES),
             *(_message(DELETE_ELEMENT, element_body(self._name, element._replace(data=()))) for element in removed),

@@ -1,28 +1,41 @@
-"""A table of nftables that belongs to the daemon. It is replaced as a whole, and outlasts the daemon."""
+"""A table of nftables that belongs to the daemon. It outlasts the daemon, and each change of it is one transaction.
 
+`nft` takes longer with each element of a table. So a table whose named sets change often is never listed: single
+elements change by netlink, in a fraction of a millisecond, and the kernel's notices say whether it is intact.
+"""
+
+from collections.abc import Callable
 from contextlib import suppress
 
+from ringipam.kernel.filter.elements import Difference, TableSockets, has_table
 from ringipam.kernel.filter.nftables import MARK, own_tables
+from ringipam.kernel.filter.text import block
 from ringipam.kernel.programs import output_of
+from ringipam.kernel.workers import in_worker
+
+TRIES = 5
 
 
 class OwnTable:
+    """Use either `keep`, or `update` and in the end `close`. Both raise OSError. The content "" deletes the table."""
+
     def __init__(self, name: str) -> None:
         self._name = name
         self._content: str | None = None
-        """None until the first call: the table may be there from an earlier run."""
+        """None until the first `keep`: the table may be there from an earlier run."""
         self._listed: str | None = None
         """How `nft` has shown the content."""
+        self.changes: TableSockets | None = None
+        """Readable after a change of nftables. None until the first `update`."""
+        self._is_intact = True
 
     def keep(self, content: str) -> None:
-        """Write the table, unless it is as it was written. "" deletes it. Blocks, and raises OSError."""
+        """Write the table, unless `nft` shows it as it was written. Blocks."""
         if content == self._content and (not content or (self._listed and self.listed() == self._listed)):
             return
-        table = f"table inet {self._name}"
-        if content or self._name in own_tables():
-            new = f"{table} {{\n{content}\n}}\n" if content else ""
-            output_of("nft", "--file", "-", text=f"add {table}\ndelete {table}\n{new}")  # in one transaction
-        self._content, self._listed = content, self.listed() if content else None
+        self._write(content)
+        self._content = content
+        self._listed = self.listed() if content else None
 
     def listed(self, *options: str) -> str | None:
         """Return how `nft` shows the table, or None if it is not there. Blocks."""
@@ -30,10 +43,69 @@ class OwnTable:
             return output_of("nft", *options, "list", "table", "inet", self._name)
         return None
 
+    async def look_for_earlier_run(self) -> None:
+        """A table that an earlier run has left is not intact."""
+        with suppress(OSError):  # the kernel has no nftables, or the daemon no right
+            self._is_intact = not await in_worker(has_table, self._name)
+
+    def is_intact(self) -> bool:
+        """Return whether the last `update` has succeeded, and no other program has touched the table since."""
+        if self.changes and self.changes.any():
+            self._is_intact = False
+        return self._is_intact
+
+    async def update(self, difference: Difference | None, content: Callable[[], str]) -> bool:
+        """Change these elements, or else write the whole table. Returns whether the elements were enough.
+
+        Without a difference, the rules have changed. `content` is only called if it is needed, in a worker thread.
+        """
+        if self.is_intact() and difference is not None:
+            if not (difference.removed or difference.added):
+                return True
+            if self.changes:
+                with suppress(OSError):  # a flush has come between, or the change is too large for one message
+                    await in_worker(self.changes.apply, difference)
+                    return True
+        self._is_intact = False
+        self.changes = self.changes or TableSockets(self._name)
+        await in_worker(self._write_undisturbed, self.changes, content)
+        self._is_intact = True
+        return False
+
+    def close(self) -> None:
+        """Stop following the table. The next `update` begins again."""
+        if self.changes:
+            self.changes.__exit__()
+            self.changes = None
+
+    def _write_undisturbed(self, changes: TableSockets, content: Callable[[], str]) -> None:
+        text = content()
+        for _ in range(TRIES):
+            changes.writers()
+            self._write(text)
+            writers = changes.writers()
+            if writers is None:  # the notices about a large table do not fit into the socket
+                if has_table(self._name) == bool(text):
+                    return
+            elif len(writers) <= 1:
+                return
+        raise OSError("another program keeps changing the table")
+
+    def _write(self, content: str) -> None:
+        if content or self._name in own_tables():
+            table = f"table inet {self._name}"
+            new = block(table, [content]) if content else ""
+            output_of("nft", "--file", "-", text=f"add {table}\ndelete {table}\n{new}")
+
+
+def table_name(port: int, purpose: str = "") -> str:
+    """Each daemon of a host has its own tables, such as `ringipam-6783-guests`."""
+    return f"{MARK}{port}-{purpose}" if purpose else f"{MARK}{port}"
+
 
 def is_accepted(content: str) -> bool:
     """Return whether this process could write such a table. It changes nothing."""
     with suppress(OSError):
-        output_of("nft", "--check", "--file", "-", text=f"table inet {MARK}check {{\n{content}\n}}\n")
+        output_of("nft", "--check", "--file", "-", text=block(f"table inet {MARK}check", [content]))
         return True
     return False

@@ -11,15 +11,12 @@ The memory is a file, as the rules can also be removed while the daemon is down.
 import re
 import shutil
 from collections.abc import Collection
-from contextlib import ExitStack, suppress
-from math import inf
+from contextlib import suppress
 from pathlib import Path
-
-import trio
 
 from ringipam.errors import RingIpamError
 from ringipam.kernel.filter import iptables, nftables
-from ringipam.kernel.filter.changes import RuleChanges
+from ringipam.kernel.filter.loop import Pace, follow_rules
 from ringipam.kernel.programs import output_of
 from ringipam.kernel.routes import may_change_routes
 from ringipam.kernel.workers import in_worker
@@ -27,16 +24,13 @@ from ringipam.model.address import family_of
 from ringipam.model.attachment import NETWORK
 from ringipam.model.lease import Lease, holder_text
 from ringipam.node.store.files import replace_file
+from ringipam.node.watches import Watch
 from ringipam.runtimes.cni.attachments import Attachments
 
 FILE = "cni-with-rules"
 """In the data directory: the boot id, and then the numbers of the leases that have had rules."""
-PAUSE_S = 1.0
-"""The least time between two looks. It also lets a DEL end, which removes both the rules and the lease."""
-IDLE_SHARE = 20
-"""If the firewall changes all the time, the pause between two looks is this many times as long as a look."""
-LOOK_S = 10.0
-"""The time between two looks if the kernel announces no change, as with iptables-legacy."""
+PACE = Pace(least_s=1.0, most_s=10.0, idle_share=20, pause="before a look", retry_s=10.0)
+"""The pause also lets a DEL end, which removes both the rules and the lease."""
 NAMED_MAX = 20
 IN_IPTABLES = re.compile(r'name: \\"(.*?)\\" id: \\"(.*?)\\"')
 """The network and the container in the comment of a plugin's rule."""
@@ -52,6 +46,7 @@ class FlushedContainers:
         self._had_rules: set[str] = set()
         """The numbers of leases."""
         self._flushed: list[Lease] = []
+        self._news = Watch()
 
     def warnings(self) -> list[str]:
         names = sorted({holder_text(lease) for lease in self._flushed})
@@ -70,26 +65,19 @@ class FlushedContainers:
         if not may_change_routes():  # then it may not read the firewall either
             return
         self._had_rules = await in_worker(self._read)
-        with ExitStack() as stack:
-            changes = None
-            with suppress(OSError):  # the kernel has no nftables
-                changes = stack.enter_context(RuleChanges())
-            while True:
-                begun_s = trio.current_time()
-                wait_s = LOOK_S
-                if changes:
-                    changes.any()
-                with suppress(OSError, RingIpamError):
-                    await self._look()
-                    if iptables.announces_changes():
-                        wait_s = inf
-                pause_s = max(PAUSE_S, IDLE_SHARE * (trio.current_time() - begun_s))
-                if not self._flushed:  # otherwise the end of a container counts too, which changes no rule
-                    with trio.move_on_after(wait_s):
-                        await (trio.lowlevel.wait_readable(changes) if changes else trio.sleep_forever())
-                await trio.sleep(min(pause_s, LOOK_S))
+        await follow_rules(self._look, PACE, self._news)
 
-    async def _look(self) -> None:
+    async def _look(self) -> bool:
+        """Returns whether the kernel announces the next change. It does not for iptables-legacy."""
+        is_announced = False
+        with suppress(OSError, RingIpamError):
+            await self._compare()
+            is_announced = iptables.announces_changes()
+        if self._flushed:  # the end of a container counts too, which changes no rule
+            self._news.wake()
+        return is_announced
+
+    async def _compare(self) -> None:
         leases = await self._running()
         with_rules = await in_worker(_with_rules, leases) if leases else set()
         if self._had_rules - with_rules:
