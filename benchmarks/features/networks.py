@@ -36,7 +36,7 @@ from benchmarks.contender import cpu_s
 from benchmarks.figures import shown
 from ringipam import Client, NotReadyError
 from ringipam.features.networks.subnet_sets import element
-from ringipam.kernel.filter.elements import GET_ELEMENT, element_body
+from ringipam.kernel.filter.changes import GET_ELEMENT, element_body
 from ringipam.kernel.filter.nftables import NETLINK_NETFILTER
 from ringipam.kernel.namespaces import add_namespace, inside
 from ringipam.kernel.netlink import Netlink, ignoring

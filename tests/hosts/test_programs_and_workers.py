@@ -54,7 +54,7 @@ def test_the_error_names_the_signal_that_has_killed_nft(any_sigchld, tmp_path, m
     (tmp_path / "nft").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(OSError, match=error):
-        OwnTable("ringipam-test").keep("chain empty {}")
+        OwnTable(6783).keep("chain empty {}")
 
 
 def test_a_program_that_takes_too_long_is_an_error(any_sigchld) -> None:
@@ -88,8 +88,8 @@ def test_work_is_done_in_the_namespace_of_the_host_although_a_worker_thread_has_
         await trio.to_thread.run_sync(enter_a_new_namespace)
         assert await trio.to_thread.run_sync(os.readlink, NAMESPACE) != os.readlink(NAMESPACE)
 
-        await in_worker(OwnTable("ringipam-test").keep, "chain empty {}", abandon_on_cancel=True)
-        assert own_tables() == ["ringipam-test"]
+        await in_worker(OwnTable(6783).keep, "chain empty {}", abandon_on_cancel=True)
+        assert own_tables() == ["ringipam-6783"]
         assert await trio.to_thread.run_sync(own_tables) == []
 
         check = await running.start(["readlink", NAMESPACE])

@@ -13,6 +13,7 @@ from rulesets import forward_chain, nft, table
 
 from ringipam.kernel.filter import iptables, nftables
 from ringipam.kernel.filter.opening import Opening
+from ringipam.kernel.filter.text import PROTOCOLS
 from ringipam.kernel.namespaces import inside
 from ringipam.model.address import parse_cidr
 
@@ -39,7 +40,7 @@ class Site:
     def __init__(self, lab: Lab, family: int, closing: ExitStack) -> None:
         self.h1, h2 = lab.hosts
         self.family = family
-        self.ip = nftables.PROTOCOLS[family]
+        self.ip = PROTOCOLS[family]
         self.iptables = partial(run, *self.h1.inside, iptables.PROGRAMS[family], "-w")
         managed, lan, services, public = map(ip_network, PLACES[family].values())
         self.subnets = dict(zip(SUBNETS, managed.subnets(8), strict=False))

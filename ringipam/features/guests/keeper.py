@@ -15,7 +15,7 @@ from ringipam.host.upkeep import Problems, next_change, running
 from ringipam.kernel import guests
 from ringipam.kernel.exits import InterfaceChanges, read_interfaces
 from ringipam.kernel.filter.loop import Pace, follow_rules
-from ringipam.kernel.filter.table import OwnTable, table_name
+from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.workers import in_worker
 from ringipam.model.address import parse_address
 
@@ -75,7 +75,7 @@ class TableKeeper:
         self._host = host
         self._forwarding = Forwarding(host.config.data_dir)
         self._observer = Observer(host, self._forwarding)
-        self._table = OwnTable(table_name(host.port, "guests"))
+        self._table = OwnTable(host.port, "guests")
         self._written: TablePlan | None = None
         self._writing = trio.Lock()
         self._started_s = trio.current_time()

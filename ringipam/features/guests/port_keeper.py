@@ -18,9 +18,9 @@ from ringipam.features.guests import port_table
 from ringipam.host import Host
 from ringipam.host.upkeep import Problems, running
 from ringipam.kernel import conntrack
-from ringipam.kernel.filter.elements import Difference
+from ringipam.kernel.filter.changes import Difference
 from ringipam.kernel.filter.loop import Pace, keep_looking
-from ringipam.kernel.filter.table import OwnTable, table_name
+from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.netlink import Changes
 from ringipam.kernel.ports import Published, PublishedPorts, is_published_at
 from ringipam.kernel.workers import in_worker
@@ -39,7 +39,7 @@ class PortKeeper:
         self._host = host
         self._stack = stack
         self._links: PublishedPorts | None = None
-        self._table = OwnTable(table_name(host.port, "ports"))
+        self._table = OwnTable(host.port, "ports")
         stack.callback(self._table.close)
         self._wanted: frozenset[Published] = frozenset()
         self._written: frozenset[Published] = frozenset()

@@ -12,10 +12,9 @@ import socket
 from collections.abc import Iterable, Iterator
 
 from ringipam.features.guests.table import GUESTS
-from ringipam.kernel.filter.elements import Element
+from ringipam.kernel.filter.changes import Element
 from ringipam.kernel.filter.hooks import Chain
-from ringipam.kernel.filter.nftables import PROTOCOLS
-from ringipam.kernel.filter.text import block, members
+from ringipam.kernel.filter.text import PROTOCOLS, block, members
 from ringipam.kernel.netlink import pack_address, read_address
 from ringipam.kernel.ports import LOOPBACK, Published
 from ringipam.model.address import address_text, family_of

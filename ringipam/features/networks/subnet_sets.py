@@ -9,9 +9,8 @@ from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv6Address
 from typing import NamedTuple
 
-from ringipam.kernel.filter.elements import Element
-from ringipam.kernel.filter.nftables import PROTOCOLS
-from ringipam.kernel.filter.text import block, members
+from ringipam.kernel.filter.changes import Element
+from ringipam.kernel.filter.text import PROTOCOLS, block, members
 from ringipam.model.address import Cidr, Range, to_address
 from ringipam.model.networks import Networks
 

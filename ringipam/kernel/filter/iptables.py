@@ -154,7 +154,8 @@ def withdraw() -> bool:
             chains = listed.our_chains() or [name + end for name in set(map(_target, calls)) for end in ENDS]
             if chains:
                 emptied = _definitions({chain: [] for chain in chains})  # this also makes those that were only guessed
-                listed.change([*emptied, *(f"-D {call}" for call in calls), *(f"-X {chain}" for chain in chains)])
+                deletions = [*(f"-D {call}" for call in calls), *(f"-X {chain}" for chain in chains)]
+                _restore(program, table, emptied + deletions)
                 had_rules = True
     return had_rules
 
@@ -378,18 +379,12 @@ class _Table:
         if has_all_calls and all(self._is_at(call, place, calls) for call, place in places.items()):
             return False
         unneeded = [name + end for name in set(map(_target, calls)) for end in ENDS if name + end not in chains]
-        self.change(
-            [
-                *_definitions(chains | {name: [] for name in unneeded}),
-                *(f"-D {call}" for call in calls),
-                *(_insertion(call, place, is_last=_target(call) == last) for call, place in places.items()),
-                *(f"-X {name}" for name in unneeded),
-            ]
-        )
+        commands = _definitions(chains | {name: [] for name in unneeded})
+        commands += (f"-D {call}" for call in calls)
+        commands += (_insertion(call, place, is_last=_target(call) == last) for call, place in places.items())
+        commands += (f"-X {name}" for name in unneeded)
+        _restore(self._program, self._name, commands)
         return True
-
-    def change(self, lines: list[str]) -> None:
-        _restore(self._program, self._name, lines)
 
     def blocks(self, first: str, last: str, wanted: Opening) -> list[Block]:
         """Docker's own chains close its internal networks, and policy engines close what they are told to."""

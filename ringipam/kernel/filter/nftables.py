@@ -15,6 +15,7 @@ Docker closes its `--internal` networks in chains that come after our rules. So 
 Tables are read as text, as some releases of `nft` cannot print an owned table as JSON.
 """
 
+import errno
 import json
 import re
 import shutil
@@ -31,23 +32,23 @@ from ringipam.kernel.filter.iptables import CONNECTED, NEIGHBOURS, ROUTED
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import HARMLESS, Places, Ruleset
 from ringipam.kernel.filter.read import CHAIN, HAS_OWNER, HOOK, TABLE, UNREADABLE, Hook, Rule, from_nft, nft_firewall
+from ringipam.kernel.filter.text import PROTOCOLS
 from ringipam.kernel.filter.walk import Packet, verdict
-from ringipam.kernel.netlink import DUMP, Netlink, attributes
+from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, ignoring
 from ringipam.kernel.programs import output_of
 from ringipam.model.address import Cidr, address_text
 
 NETLINK_NETFILTER, RULES = 12, 1 << 6
 """The protocol and the group for `Changes`."""
-GET_CHAIN, GET_GENERATION = 0xA04, 0xA10
-HEAD = bytes(4)
-"""struct nfgenmsg, for all families."""
-GENERATION = 1
-"""An attribute of a generation."""
+GET_TABLE, GET_CHAIN, GET_GENERATION = 0xA01, 0xA04, 0xA10
+HEAD, INET = bytes(4), bytes((1, 0, 0, 0))
+"""struct nfgenmsg, for all families and for `inet`."""
+GENERATION, NAME = 1, 1
+"""An attribute of a generation, and one of a table."""
 COUNTERS, REFERENCES = 8, 6
 """The two attributes of a chain that change without the chain."""
 MARK = "ringipam-"
 FAMILIES = {"ip": (4,), "ip6": (6,), "inet": (4, 6)}
-PROTOCOLS = {4: "ip", 6: "ip6"}
 OWNED = "another program owns it"
 DOCKER = "docker-bridges"
 ONLY_DEFAULTS = DOCKER, "netavark"
@@ -226,6 +227,13 @@ def withdraw() -> bool:
         _change(deletions)
         had_rules |= bool(deletions)
     return had_rules
+
+
+def has_own_table(name: str) -> bool:
+    """It runs no program. Raises OSError."""
+    with Netlink(NETLINK_NETFILTER) as netlink, ignoring(errno.ENOENT):
+        return bool(netlink.ask(GET_TABLE, INET + attribute(NAME, name.encode() + b"\0")))
+    return False
 
 
 def own_tables() -> list[str]:

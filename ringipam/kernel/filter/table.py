@@ -7,8 +7,8 @@ elements change by netlink, in a fraction of a millisecond, and the kernel's not
 from collections.abc import Callable
 from contextlib import suppress
 
-from ringipam.kernel.filter.elements import Difference, TableSockets, has_table
-from ringipam.kernel.filter.nftables import MARK, own_tables
+from ringipam.kernel.filter.changes import Difference, TableSockets
+from ringipam.kernel.filter.nftables import MARK, has_own_table, own_tables
 from ringipam.kernel.filter.text import block
 from ringipam.kernel.programs import output_of
 from ringipam.kernel.workers import in_worker
@@ -19,8 +19,9 @@ TRIES = 5
 class OwnTable:
     """Use either `keep`, or `update` and in the end `close`. Both raise OSError. The content "" deletes the table."""
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, port: int, purpose: str = "") -> None:
+        """Each daemon of a host has its own tables, such as `ringipam-6783-guests`."""
+        self._name = f"{MARK}{port}-{purpose}" if purpose else f"{MARK}{port}"
         self._content: str | None = None
         """None until the first `keep`: the table may be there from an earlier run."""
         self._listed: str | None = None
@@ -46,7 +47,7 @@ class OwnTable:
     async def look_for_earlier_run(self) -> None:
         """A table that an earlier run has left is not intact."""
         with suppress(OSError):  # the kernel has no nftables, or the daemon no right
-            self._is_intact = not await in_worker(has_table, self._name)
+            self._is_intact = not await in_worker(has_own_table, self._name)
 
     def is_intact(self) -> bool:
         """Return whether the last `update` has succeeded, and no other program has touched the table since."""
@@ -75,7 +76,7 @@ class OwnTable:
     def close(self) -> None:
         """Stop following the table. The next `update` begins again."""
         if self.changes:
-            self.changes.__exit__()
+            self.changes.close()
             self.changes = None
 
     def _write_undisturbed(self, changes: TableSockets, content: Callable[[], str]) -> None:
@@ -85,7 +86,7 @@ class OwnTable:
             self._write(text)
             writers = changes.writers()
             if writers is None:  # the notices about a large table do not fit into the socket
-                if has_table(self._name) == bool(text):
+                if has_own_table(self._name) == bool(text):
                     return
             elif len(writers) <= 1:
                 return
@@ -96,11 +97,6 @@ class OwnTable:
             table = f"table inet {self._name}"
             new = block(table, [content]) if content else ""
             output_of("nft", "--file", "-", text=f"add {table}\ndelete {table}\n{new}")
-
-
-def table_name(port: int, purpose: str = "") -> str:
-    """Each daemon of a host has its own tables, such as `ringipam-6783-guests`."""
-    return f"{MARK}{port}-{purpose}" if purpose else f"{MARK}{port}"
 
 
 def is_accepted(content: str) -> bool:

@@ -5,6 +5,8 @@ from collections.abc import Collection, Iterable
 
 from ringipam.model.address import address_text, family_of
 
+PROTOCOLS = {4: "ip", 6: "ip6"}
+
 
 def block(head: str, lines: Iterable[str]) -> str:
     """Return a table, a chain or a named set."""
@@ -12,7 +14,7 @@ def block(head: str, lines: Iterable[str]) -> str:
 
 
 def drop_forged(packets: str, uplinks: Collection[str] = ()) -> str:
-    """Return a rule that drops these packets if the route to their source leaves by another interface than theirs."""
+    """Return a rule that drops these packets if they pose as another sender. A host knows where a source really is."""
     local = f" iifname != {quoted(uplinks)}" if uplinks else ""
     return f"{packets}{local} fib saddr . iif oif missing drop"
 

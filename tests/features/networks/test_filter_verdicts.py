@@ -95,9 +95,9 @@ def test_the_kernel_agrees_with_the_model(tmp_path: Path) -> None:
             sockets[str(at)] = closing.enter_context(inside(name, partial(opened, str(at))))
         until("without the filter, all reach each other", lambda: not unreached(sockets, sockets))
 
-        table = OwnTable("ringipam-6783")
+        table = OwnTable(6783)
         for number in cluster.filtering:
-            inside(lab.hosts[number - 1].namespace, partial(OwnTable("ringipam-6783").keep, cluster.chain()))
+            inside(lab.hosts[number - 1].namespace, partial(OwnTable(6783).keep, cluster.chain()))
 
         dropped = (
             pair

@@ -89,8 +89,8 @@ def places() -> Iterator[dict[str, str]]:
             shell("host", f"ip route add default via {first}; ip route add default via {second} table 2")
             shell("host", f"ip {family} rule add fwmark 2 table 2")
         shell("second", f"ip address add {IPV4['stranger']} dev eth0; ip address add {IPV6['stranger']} dev eth0")
-        inside(names["host"], partial(OwnTable("operator").keep, PUBLISHED))
-        inside(names["host"], partial(OwnTable("ringipam-6783").keep, chain()))
+        inside(names["host"], partial(OwnTable(6783, "operator").keep, PUBLISHED))
+        inside(names["host"], partial(OwnTable(6783).keep, chain()))
         yield names
 
 
