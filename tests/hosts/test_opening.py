@@ -1,10 +1,11 @@
-"""What our rules do to translated connections, as kube-proxy makes them for Services. No daemon runs."""
+"""What the rules for an `Opening` do to real packets, in iptables and in nftables. No daemon runs."""
 
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from ipaddress import ip_address, ip_network
+from typing import NamedTuple
 
 import pytest
 from daemons import until
@@ -29,6 +30,47 @@ BRIDGES = {"bridged": "dk0", "visitor": "wan0"}
 PORT, NODE_PORT = 80, 30080
 OPEN_S, CLOSED_S = 20.0, 0.3
 """How long to wait for a connection that should succeed, and for one that should not."""
+PASSES, MASQUERADED, DROPPED = "passes with its source", "masqueraded", "dropped"
+KUBE_PROXY, PORTMAP = 0x4000, 0x2000
+"""The marks with which these programs ask for masquerading."""
+
+
+class Packet(NamedTuple):
+    source: str
+    target: str
+    service_mark: int | None = None
+    """If set, the packet is for a Service that leads to `target`, and gets this mark."""
+
+
+ALIKE = {
+    Packet("client", "near"): PASSES,
+    Packet("client", "far"): PASSES,
+    Packet("far", "client"): PASSES,
+    Packet("bridged", "far"): PASSES,
+    Packet("far", "bridged"): PASSES,
+    Packet("bridged", "client"): DROPPED,
+    Packet("h2", "client"): PASSES,
+    Packet("client", "h2"): MASQUERADED,
+    Packet("visitor", "client"): DROPPED,  # a host, but its interface does not lead to hosts
+    Packet("client", "outside"): MASQUERADED,
+    Packet("outside", "client"): DROPPED,
+    Packet("client", "unrouted"): MASQUERADED,
+    Packet("unrouted", "client"): DROPPED,
+    Packet("client", "near", service_mark=0): PASSES,
+    Packet("client", "far", service_mark=0): PASSES,
+    Packet("bridged", "far", service_mark=0): MASQUERADED,
+}
+"""What h1 does to packets if it drops and masquerades by default, and knows h2 and the visitor as hosts."""
+UNLIKE = {
+    # Only iptables forwards from one host to another host.
+    Packet("visitor", "h2"): {"iptables": PASSES, "nftables": DROPPED},
+    Packet("h2", "visitor"): {"iptables": PASSES, "nftables": DROPPED},
+    # Only iptables leaves marked packets to the masquerading. In nftables, kube-proxy's own table does that anyway.
+    Packet("client", "near", KUBE_PROXY): {"iptables": MASQUERADED, "nftables": PASSES},
+    Packet("client", "far", KUBE_PROXY): {"iptables": MASQUERADED, "nftables": PASSES},
+    Packet("client", "near", PORTMAP): {"iptables": MASQUERADED, "nftables": PASSES},
+    Packet("client", "far", PORTMAP): {"iptables": MASQUERADED, "nftables": PASSES},
+}
 
 
 class Site:
@@ -81,9 +123,11 @@ class Site:
     def _listen(self) -> socket.socket:
         return socket.create_server(("", PORT), family=socket.AF_INET if self.family == 4 else socket.AF_INET6)
 
-    def admit(self) -> None:
-        inside(self.h1.namespace, partial(iptables.admit, self._opening))
-        assert inside(self.h1.namespace, partial(nftables.admit, self._opening)) == {}
+    def admit(self, hosts: Sequence[str] = ()) -> None:
+        addresses = [parse_cidr(str(ip_network(self.addresses[name]))) for name in hosts]
+        opening = self._opening._replace(hosts=addresses)
+        inside(self.h1.namespace, partial(iptables.admit, opening))
+        assert inside(self.h1.namespace, partial(nftables.admit, opening)) == {}
 
     def source_seen(self, client: str, server: str, address: str, port: int = PORT, wait_s: float = OPEN_S) -> str:
         """Connect to an address that leads to `server`. Returns the source that the server sees, or ""."""
@@ -109,6 +153,18 @@ class Site:
             source = self.source_seen(client, endpoint, self.service)
         assert source, f"{client} does not reach {endpoint}"
         return source == self.addresses[client]
+
+    def fate(self, packet: Packet, wait_s: float) -> str:
+        with ExitStack() as stack:
+            address = self.addresses[packet.target]
+            if packet.service_mark is not None:
+                address = self.service
+                test = f"{self.ip} daddr {address} meta mark set {packet.service_mark}"
+                stack.enter_context(self.translating(test, packet.target))
+            source = self.source_seen(packet.source, packet.target, address, wait_s=wait_s)
+        if not source:
+            return DROPPED
+        return PASSES if source == self.addresses[packet.source] else MASQUERADED
 
     def node_port_answers(self, endpoint: str, wait_s: float, client: str = "outside") -> bool:
         """The answer must come back through h1, so h1 masquerades."""
@@ -139,6 +195,7 @@ def masquerading(site: Site, kind: str) -> Iterator[None]:
         else:
             chain = "chain after {{ type nat hook postrouting priority srcnat; {}; }}"
             rules = "; ".join(f"{site.ip} saddr {subnet} {site.ip} daddr != {subnet} masquerade" for subnet in subnets)
+            rules += f"; meta mark & {KUBE_PROXY | PORTMAP} != 0 masquerade"
             undo.enter_context(table(site.h1, "inet cni_plugins_masquerade", chain.format(rules)))
             hairpin = f"{site.ip} saddr {client} {site.ip} daddr {client} masquerade"
             undo.enter_context(table(site.h1, "inet cni_hostport", chain.format(hairpin)))
@@ -160,6 +217,18 @@ def policy_of_drop(site: Site, kind: str) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("kind", ["iptables", "nftables"])
+def test_iptables_and_nftables_treat_packets_alike_but_for_two_differences(site: Site, kind: str) -> None:
+    expected = ALIKE | {packet: fates[kind] for packet, fates in UNLIKE.items()}
+    with masquerading(site, kind), policy_of_drop(site, kind):
+        site.admit(hosts=["h2", "visitor"])
+
+        waits_s = {packet: CLOSED_S if fate == DROPPED else OPEN_S for packet, fate in expected.items()}
+        found = {packet: site.fate(packet, wait_s) for packet, wait_s in waits_s.items()}
+
+    assert found == expected
+
+
+@pytest.mark.parametrize("kind", ["iptables", "nftables"])
 def test_a_service_keeps_the_source_only_between_routed_containers(site: Site, kind: str) -> None:
     with masquerading(site, kind):
         endpoints = "near", "far", "bridged", "unrouted", "h2", "outside"
@@ -172,13 +241,6 @@ def test_a_service_keeps_the_source_only_between_routed_containers(site: Site, k
 def test_a_container_that_reaches_itself_is_masqueraded(site: Site, kind: str) -> None:
     with masquerading(site, kind):
         assert not site.keeps_source("client", "client")
-
-
-@pytest.mark.parametrize("mark", [0x4000, 0x2000], ids=["kube-proxy", "portmap"])
-def test_a_packet_that_is_marked_for_it_is_masqueraded(site: Site, mark: int) -> None:
-    with masquerading(site, "iptables"):
-        assert not site.keeps_source("client", "near", mark)
-        assert not site.keeps_source("client", "far", mark)
 
 
 @pytest.mark.parametrize("kind", ["iptables", "nftables"])
