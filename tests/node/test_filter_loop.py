@@ -11,8 +11,6 @@ from ringipam.host.upkeep import running
 from ringipam.kernel.filter.loop import Pace, keep_looking
 from ringipam.node.watches import Watch
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 LOOK_S, END_S = 1, 30
 """How long each look takes, and each test."""
 STEADY = Pace(least_s=4, most_s=4, retry_s=20)
@@ -53,7 +51,7 @@ async def looks(pace: Pace, pairs: Sequence[Pair], events: dict[int, str], *, is
 
 
 @pytest.mark.parametrize("sockets", [1, 2])
-async def test_only_news_and_notices_cause_a_look(pairs: list[Pair], sockets: int) -> None:
+async def test_only_news_and_notices_cause_a_look(autojump_clock, pairs: list[Pair], sockets: int) -> None:
     assert await looks(STEADY, pairs[:sockets], {10: "news", 20: "notice"}) == [0, 10, 20]
 
 
@@ -67,22 +65,28 @@ async def test_only_news_and_notices_cause_a_look(pairs: list[Pair], sockets: in
         ("before a look", "notice", [0, 6, 24]),
     ],
 )
-async def test_a_pace_says_what_waits_for_the_pause(pairs: list[Pair], pause, event: str, expected: list[int]) -> None:
+async def test_a_pace_says_what_waits_for_the_pause(
+    autojump_clock, pairs: list[Pair], pause, event: str, expected: list[int]
+) -> None:
     assert await looks(STEADY._replace(pause=pause), pairs, {2: event, 20: event}) == expected
 
 
 @pytest.mark.parametrize(("idle_share", "pause_s"), [(1, 2), (5, 5), (20, 8)])
-async def test_the_pause_follows_the_look_within_bounds(pairs: list[Pair], idle_share: int, pause_s: int) -> None:
+async def test_the_pause_follows_the_look_within_bounds(
+    autojump_clock, pairs: list[Pair], idle_share: int, pause_s: int
+) -> None:
     pace = Pace(least_s=2, most_s=8, idle_share=idle_share)
 
     assert await looks(pace, pairs, {2: "notice"}) == [0, LOOK_S + pause_s]
 
 
-async def test_a_failed_look_is_repeated_although_nothing_changes(pairs: list[Pair]) -> None:
+async def test_a_failed_look_is_repeated_although_nothing_changes(autojump_clock, pairs: list[Pair]) -> None:
     assert await looks(STEADY, pairs, {}, is_done=False) == [0, 25]
 
 
-async def test_after_a_failure_a_pace_with_a_backoff_ignores_notices_but_not_news(pairs: list[Pair]) -> None:
+async def test_after_a_failure_a_pace_with_a_backoff_ignores_notices_but_not_news(
+    autojump_clock, pairs: list[Pair]
+) -> None:
     pace = STEADY._replace(backoff_s=2)
 
     assert await looks(pace, pairs, {2: "news", 16: "notice"}, is_done=False) == [0, 7]

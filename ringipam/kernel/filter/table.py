@@ -24,7 +24,7 @@ class OwnTable:
         self._name = f"{MARK}{port}-{purpose}" if purpose else f"{MARK}{port}"
         self._content: str | None = None
         """None until the first `keep`: the table may be there from an earlier run."""
-        self._listed: str | None = None
+        self._listed = ""
         """How `nft` has shown the content."""
         self.changes: TableSockets | None = None
         """Readable after a change of nftables. None until the first `update`."""
@@ -36,13 +36,13 @@ class OwnTable:
             return
         self._write(content)
         self._content = content
-        self._listed = self.listed() if content else None
+        self._listed = self.listed() if content else ""
 
-    def listed(self, *options: str) -> str | None:
-        """Return how `nft` shows the table, or None if it is not there. Blocks."""
+    def listed(self, *options: str) -> str:
+        """Return how `nft` shows the table, or "" if it is not there. Blocks."""
         with suppress(OSError):
             return output_of("nft", *options, "list", "table", "inet", self._name)
-        return None
+        return ""
 
     async def look_for_earlier_run(self) -> None:
         """A table that an earlier run has left is not intact."""
