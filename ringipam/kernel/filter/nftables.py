@@ -40,7 +40,8 @@ from ringipam.model.address import Cidr, address_text
 
 NETLINK_NETFILTER, RULES = 12, 1 << 6
 """The protocol and the group for `Changes`."""
-GET_TABLE, GET_CHAIN, GET_GENERATION = 0xA01, 0xA04, 0xA10
+GET_TABLE = 0xA01
+GET_CHAIN, GET_GENERATION = 0xA04, 0xA10
 HEAD, INET = bytes(4), bytes((1, 0, 0, 0))
 """struct nfgenmsg, for all families and for `inet`."""
 GENERATION, NAME = 1, 1
