@@ -7,8 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from ringipam.kernel.filter.iptables import PREFIX, PROGRAMS, WAIT
-from ringipam.kernel.filter.nftables import FAMILIES, MARK, PROTOCOLS
+from ringipam.kernel.filter.nftables import FAMILIES, MARK
 from ringipam.kernel.filter.read import TABLE, Firewall, Hook, Rule, iptables_firewall, nft_firewall
+from ringipam.kernel.filter.text import PROTOCOLS
 from ringipam.kernel.programs import run
 from ringipam.terminal.programs import find_program
 

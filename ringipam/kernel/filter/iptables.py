@@ -160,11 +160,10 @@ def withdraw() -> bool:
     return had_rules
 
 
-def withdraw_family(port: int, family: int) -> int:
-    """Remove the rules of one daemon for a family. Returns the number of its transactions. Raises OSError."""
-    if not shutil.which(PROGRAMS[family]):
-        return 0
-    tables = (_Table(PROGRAMS[family], table) for table in HOOKS)
+def withdraw_families(port: int, families: Iterable[int]) -> int:
+    """Remove the rules of one daemon for these families. Returns the number of its transactions. Raises OSError."""
+    programs = filter(shutil.which, (PROGRAMS[family] for family in families))
+    tables = (_Table(program, table) for program in programs for table in HOOKS)
     return sum(listed.keep({}, *_called(port), is_written=True) for listed in tables)
 
 

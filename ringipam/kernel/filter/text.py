@@ -1,9 +1,9 @@
 """Pieces of rules in the language of `nft`, for the features' tables. It does no I/O."""
 
 import json
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from ringipam.model.address import address_text, family_of
+from ringipam.model.address import Range, address_text, family_of
 
 PROTOCOLS = {4: "ip", 6: "ip6"}
 
@@ -17,6 +17,13 @@ def drop_forged(packets: str, uplinks: Collection[str] = ()) -> str:
     """Return a rule that drops these packets if they pose as another sender. A host knows where a source really is."""
     local = f" iifname != {quoted(uplinks)}" if uplinks else ""
     return f"{packets}{local} fib saddr . iif oif missing drop"
+
+
+def per_family(match: str, addresses: Sequence[Range], rest: str) -> Iterator[str]:
+    """Yield a rule for each family that has some of these addresses. `match` has `{ip}` and `{set}`."""
+    for family, ip in PROTOCOLS.items():
+        if found := spans(addresses, family):
+            yield f"{match.format(ip=ip, set=found)} {rest}"
 
 
 def spans(all_spans: Iterable[tuple[int, int]], family: int) -> str:
