@@ -112,6 +112,7 @@ def start_daemon(host: Host) -> None:
 def library_of(commit: str | None, host: Host, stack: ExitStack) -> Callable[[], float]:
     """Start a daemon and a client with the code of a commit. Returns a function that times a new guest."""
     host.is_forked = False  # a fork would run the code of the working tree
+    host.waits_for_older_ring = True  # an earlier release cannot skip that wait
     with chdir(stack.enter_context(source_of(commit))):
         start_daemon(host)
         command = [*host.inside, sys.executable, "-c", CONNECT, str(host.socket)]
