@@ -17,7 +17,7 @@ FROM_OUTSIDE = re.compile(r"""(?:<link [^>]*href=|<\w+ [^>]*src=|url\(|@import )
 project = "ringipam"
 extensions = ["myst_parser"]
 root_doc = "docs/index"
-include_patterns = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/**.md"]
+include_patterns = ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", "docs/**.md"]
 exclude_patterns = [".*", "build", "dist", "tests"]  # only so that they are not searched
 
 myst_heading_anchors = 4
