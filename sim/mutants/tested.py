@@ -65,18 +65,21 @@ class _NamedTests(_Tests):
         self.caught: dict[str, bool] = {}
 
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
-        items = {item.nodeid: item for item in session.items}
-        self.missing = [test for test in self._tests.values() if test not in items]
+        cases: dict[str, list[pytest.Item]] = {}
+        for item in session.items:
+            for name in {item.nodeid, item.nodeid.partition("[")[0]}:
+                cases.setdefault(name, []).append(item)
+        self.missing = [test for test in self._tests.values() if test not in cases]
         if not self.missing:
-            self.caught = dict(in_forks(partial(self._fails, items), self._tests, self._jobs))
+            self.caught = dict(in_forks(partial(self._fails, cases), self._tests, self._jobs))
         return True
 
-    def _fails(self, items: Mapping[str, pytest.Item], name: str) -> bool:
-        item = items[self._tests[name]]
+    def _fails(self, cases: Mapping[str, list[pytest.Item]], name: str) -> bool:
         gc.freeze()  # a collection would copy every page of the parent
         _limit_time()
         with applied(name):
-            item.ihook.pytest_runtest_protocol(item=item, nextitem=None)
+            for item in cases[self._tests[name]]:
+                item.ihook.pytest_runtest_protocol(item=item, nextitem=None)
         return bool(self.failed)
 
 

@@ -55,21 +55,29 @@ def test_the_command_prints_each_kind(capsys: pytest.CaptureFixture[str]) -> Non
     assert all(kind in table for kind in ("| strict seed ", "| seed ", "| exploration `", "| `tests/core/"))
 
 
-def test_the_command_fails_if_a_named_test_does_not_catch_its_mutant(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    harmless = "tests/sim/test_caught.py::test_an_empty_entry_counts_as_missing_but_seed_0_does_not"
-    monkeypatch.setattr(caught, "listed", lambda: {"version-not-raised": 7, "promises-not-durable": harmless})
+def check(table: dict[str, int | str]) -> subprocess.CompletedProcess[str]:
+    """Run `--named` with another table. It needs a process of its own, as it runs pytest and forks."""
+    program = f"""
+from sim.__main__ import main
+from sim.mutants import caught
+caught.listed = lambda: {table!r}
+raise SystemExit(main(["mutants", "--named", *caught.listed()]))
+"""
+    return subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False)
 
-    assert main(["mutants", "--named", "version-not-raised", "promises-not-durable", "--jobs", "1"]) == 1
-    assert "1 of 2 mutants caught" in capsys.readouterr().out
+
+def test_the_command_fails_if_a_named_test_does_not_catch_its_mutant() -> None:
+    harmless = "tests/sim/test_caught.py::test_an_empty_entry_counts_as_missing_but_seed_0_does_not"
+
+    done = check({"version-not-raised": 7, "promises-not-durable": harmless})
+
+    assert done.returncode == 1
+    assert "1 of 2 mutants caught" in done.stdout
 
 
 @pytest.mark.parametrize("test", ["test_that_is_gone", "test_a_mutant_is_caught[version-not-raised]"])
-def test_a_test_that_ci_does_not_run_on_the_sound_core_catches_nothing(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, test: str
-) -> None:
-    monkeypatch.setattr(caught, "listed", lambda: {"version-not-raised": f"tests/sim/test_mutants.py::{test}"})
+def test_a_test_that_ci_does_not_run_on_the_sound_core_catches_nothing(test: str) -> None:
+    done = check({"version-not-raised": f"tests/sim/test_mutants.py::{test}"})
 
-    assert main(["mutants", "--named", "version-not-raised"]) == 2
-    assert "CI does not run the test" in capsys.readouterr().err
+    assert done.returncode == 2
+    assert "CI does not run the test" in done.stderr
