@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Generator
 from contextlib import nullcontext
 from pathlib import Path
+from zlib import crc32
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -48,8 +49,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` looks at the markers
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Run files with slow tests first, so that no worker starts one when the others have finished. Skip tests that need
-    root or missing programs, and leave out those that need a feature which was deleted."""
+    """Sort the tests, skip those that need root or missing programs, and leave out those of a deleted feature."""
     if twice := [name for name, count in Counter(item.nodeid for item in items).items() if count > 1]:
         raise pytest.UsageError(f"several tests have the id {twice[0]}, and workers would run only one of them")
     if without := [item for item in items if _lacks_a_feature(item)]:
@@ -58,12 +58,21 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if item.get_closest_marker("beyond_ci"):
             item.add_marker("long")
-    slow = {item.path for item in items if item.get_closest_marker("slow")}
-    items.sort(key=lambda item: item.path not in slow)
+    _sort_files(items)
     missing = _missing()
     for item in items:
         if item.get_closest_marker("root") and missing:
             item.add_marker(pytest.mark.skip(reason=f"needs {missing}"))
+
+
+def _sort_files(items: list[pytest.Item]) -> None:
+    """Long files come first, so that all workers end together.
+
+    The folders are mixed, so that simulations use the cores while the tests of real daemons wait.
+    """
+    slow = {item.path for item in items if item.get_closest_marker("slow")}
+    long = {item.path for item in items if item.get_closest_marker("long") or item.get_closest_marker("root")}
+    items.sort(key=lambda item: (item.path not in slow, item.path not in long, crc32(item.path.name.encode())))
 
 
 def pytest_collection_finish() -> None:

@@ -18,6 +18,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
@@ -30,6 +31,8 @@ MAIN = "from ringipam.__main__ import main\nraise SystemExit(main())\n"
 RIGHTS = ("Uid", "Gid", "Groups", "Cap", "NoNewPrivs", "Seccomp")
 READ_AT_PYTHONS_START = (b"PYTHON", b"LANG", b"LC_", b"TZ", b"SSL_", b"OPENSSL_")
 PR_SET_CHILD_SUBREAPER = 36
+COMMAND_START_S = 0.2
+"""A forked command waits as long as Python would take to start, or it would overtake gossip that no user overtakes."""
 
 ENVIRONMENT = dict(os.environ)
 """That of the warm process. The test that happens to start it may have changed the variables."""
@@ -63,6 +66,8 @@ def run(
     command: Sequence[str], sent: str | bytes | None = None, timeout: float | None = None, *, text: bool = True
 ) -> subprocess.CompletedProcess[Any]:
     """Like `subprocess.run` that captures the output. The caller looks at the exit status."""
+    if _python_in(command) is not None:
+        time.sleep(COMMAND_START_S)
     stdin = subprocess.DEVNULL if sent is None else subprocess.PIPE
     with start(command, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=text) as process:
         try:

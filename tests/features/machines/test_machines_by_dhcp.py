@@ -109,7 +109,7 @@ def test_m3_an_address_of_a_user_is_never_served(site: Lab) -> None:
     assert nic.boot() == ""
     assert "ringipam machine detach floating" in refusal(site.hosts[1], "release", "--user", "ann")
     machine(site.hosts[2], "remove", "floating")
-    site.hosts[1].cli("release", "--user", "ann")
+    until("the other host releases it", lambda: site.hosts[1].fails("release", "--user", "ann")[0] == 0)
 
 
 def test_m5_addresses_that_are_used_differ_from_those_that_nobody_uses(site: Lab) -> None:
