@@ -11,6 +11,7 @@ from pathlib import Path
 from zlib import crc32
 
 import pytest
+import warm
 from hypothesis import HealthCheck, settings
 
 from ringipam.features import FEATURES
@@ -21,6 +22,8 @@ pytest.register_assert_rewrite("support")
 settings.register_profile("suite", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.register_profile("quick", settings.get_profile("suite"), max_examples=20)  # for `make check`
 settings.load_profile("suite")
+
+warm.is_enabled = True
 
 # Most of the time goes into simulations, which leave little for the collector.
 gc.set_threshold(100_000, 20, 20)

@@ -120,7 +120,7 @@ class Host:
         if not any(option in ("--insecure", "--ca", "--password-file") for option in options):
             options = ("--password-file", str(self.lab.password), *options)
         command = self.command(*options)
-        if not self.waits_for_older_ring:
+        if warm.is_enabled and not self.waits_for_older_ring:
             command = warm.with_prelude(command, WITHOUT_WAIT)
         self.waits_for_older_ring = True
         start = warm.start if self.is_forked else subprocess.Popen

@@ -37,13 +37,16 @@ COMMAND_START_S = 0.2
 ENVIRONMENT = dict(os.environ)
 """That of the warm process. The test that happens to start it may have changed the variables."""
 
+is_enabled = False
+"""Only tests/conftest.py sets this. Benchmarks use the same hosts, and must measure real starts."""
+
 _one_at_a_time = threading.Lock()
 
 
 def start(command: Sequence[str], stdin: int = subprocess.DEVNULL, **options: Any) -> subprocess.Popen[Any]:
     """Like `subprocess.Popen`. Only `python -m ringipam` is forked, with or without a prelude."""
     at = _python_in(command)
-    if at is None:
+    if at is None or not is_enabled:
         return subprocess.Popen(command, stdin=stdin, **options)
     process = subprocess.Popen([*command[:at], *PLACEHOLDER, *command[at:]], stdin=stdin, **options)
     if os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT).si_code != os.CLD_STOPPED:
@@ -66,7 +69,7 @@ def run(
     command: Sequence[str], sent: str | bytes | None = None, timeout: float | None = None, *, text: bool = True
 ) -> subprocess.CompletedProcess[Any]:
     """Like `subprocess.run` that captures the output. The caller looks at the exit status."""
-    if _python_in(command) is not None:
+    if is_enabled and _python_in(command) is not None:
         time.sleep(COMMAND_START_S)
     stdin = subprocess.DEVNULL if sent is None else subprocess.PIPE
     with start(command, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=text) as process:
