@@ -8,8 +8,8 @@ from ringipam.core import keys
 from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
 from ringipam.model.lease import LASTING, spare_pool
 from sim.world.cluster import BareWorld
+from sim.world.listener import Watcher
 from sim.world.requests import Request, parts
-from sim.world.watcher import Watcher
 
 
 def containers(request: Request) -> list[tuple[Verb, Leased]]:

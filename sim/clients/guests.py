@@ -10,9 +10,9 @@ from ringipam.core.peer import Peer
 from ringipam.model.lease import LASTING, Lease
 from sim.clients.links import Links
 from sim.world.cluster import BareWorld
+from sim.world.listener import Watcher
 from sim.world.host import Host
 from sim.world.requests import Request
-from sim.world.watcher import Watcher
 
 
 @dataclass

@@ -26,9 +26,9 @@ from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from sim.play.site import ANSWER_MS_MAX
 from sim.world.cluster import BareWorld
+from sim.world.listener import Watcher
 from sim.world.host import Host
 from sim.world.requests import Request
-from sim.world.watcher import Watcher
 
 QUIET_TURNS = 10
 """Neither asyncio nor trio says when all tasks are blocked. A task needs a turn or two for each lock or nursery."""

@@ -14,6 +14,7 @@ from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
 from ringipam.model.forming import Init, parse_init
 from ringipam.model.lease import Lease
 from sim.world.doubts import Doubts
+from sim.world.listener import HOOKS, NoOrders, Watcher
 from sim.world.host import Host, Trap
 from sim.world.loop import Loop
 from sim.world.lulls import Lulls
@@ -22,7 +23,6 @@ from sim.world.network import Network
 from sim.world.releases import ReleasedCore
 from sim.world.requests import Request, frees, parts, releases
 from sim.world.trace import Trace
-from sim.world.watcher import HOOKS, NoOrders, Watcher
 
 START_MS = 1_767_225_600_000
 """The wall clocks start at about 2026-01-01."""

@@ -9,9 +9,9 @@ from typing import override
 from ringipam.core.part import Messages, Verbs
 from ringipam.core.ring.intervals import Intervals
 from ringipam.features.page.census import use_of
+from ringipam.features.page.cluster_query import Book, Origins, Survey
 from ringipam.features.page.messages import Cell, Tallies, Tally, TallyQuery
 from ringipam.features.page.requests import CELL_BITS, CellReport, MapOwnerReport, MapReport, ShowMap
-from ringipam.features.page.survey import Book, Origins, Survey
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import BLOCK, SPARE
 

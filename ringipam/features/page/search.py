@@ -15,9 +15,9 @@ from ringipam.core.part import Messages, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import AddressNames
 from ringipam.errors import RequestError
+from ringipam.features.page.cluster_query import Origins, Survey
 from ringipam.features.page.messages import AllHits, Hits, HitsQuery
 from ringipam.features.page.requests import HITS_MAX, Find, HitsReport
-from ringipam.features.page.survey import Origins, Survey
 from ringipam.model.lease import Lease, as_claimed, machine_of
 from ringipam.model.mac import check_mac
 

@@ -1,7 +1,7 @@
 """Pods keep their addresses, and namespaces choose pools (docs/kept-addresses.md).
 
     CNI ──▶ host.py ──▶ choices.py    which address, or which pools, to ask for
-                   └──▶ keeper.py ──▶ stays.py    the documents `stays/ADDRESS`
+                   └──▶ updater.py ─▶ stays.py    the documents `stays/ADDRESS`
                         tables.py     `[keep]` and `[namespaces]` of the plan
                         gateways.py   gives back the gateways that no pod needs
 

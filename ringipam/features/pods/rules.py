@@ -4,8 +4,8 @@ from ringipam.core.durable import Stored
 from ringipam.core.peer import Peer
 from ringipam.features.pods.choices import Choices
 from ringipam.features.pods.gateways import IdleGateways
-from ringipam.features.pods.keeper import Keeper
 from ringipam.features.pods.stays import Stays
+from ringipam.features.pods.updater import Keeper
 
 
 def add_parts(peer: Peer, stored: Stored) -> None:

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 from support.disputes import with_carried_leases
 from support.holders import leased
-from support.keepers import granted_while_cut_off, issued_while_cut_off, part
+from support.kept_leases import granted_while_cut_off, issued_while_cut_off, part
 from support.peers import B, C
 from support.solo import Solo
 from support.two_rings import FAR, give_up

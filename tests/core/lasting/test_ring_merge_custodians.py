@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from support.holders import allocate_all, in_doubt, leased
-from support.keepers import granted_while_cut_off, issued_while_cut_off, part
+from support.kept_leases import granted_while_cut_off, issued_while_cut_off, part
 from support.solo import ip
 from support.two_rings import FAR, GIVEN_UP, STAYS, give_up, two_rings
 from support.verbs import answer, answer_or_refusal, refusal, restart, until
