@@ -15,8 +15,8 @@ from ringipam.core.wire.members import Standing
 from ringipam.errors import RingIpamError
 from ringipam.model.address import Cidr
 from sim.world.cluster import BareWorld
-from sim.world.listener import NoOrders
 from sim.world.host import Host
+from sim.world.listener import NoOrders
 from sim.world.requests import Request
 
 LOOK_MS = 2_000

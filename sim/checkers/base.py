@@ -8,7 +8,7 @@ from ringipam.core import keys
 from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
 from ringipam.model.lease import LASTING, spare_pool
 from sim.world.cluster import BareWorld
-from sim.world.listener import Watcher
+from sim.world.listener import WorldListener
 from sim.world.requests import Request, parts
 
 
@@ -61,7 +61,7 @@ class Violation(Exception):  # noqa: N818  the word of the field
         self.text = text
 
 
-class Checker(Watcher):
+class Checker(WorldListener):
     """Overrides the methods for the moments that it needs, and calls `fail` when its property is broken."""
 
     def __init__(self, world: BareWorld) -> None:

@@ -10,8 +10,8 @@ from ringipam.core.peer import Peer
 from ringipam.model.lease import LASTING, Lease
 from sim.clients.links import Links
 from sim.world.cluster import BareWorld
-from sim.world.listener import Watcher
 from sim.world.host import Host
+from sim.world.listener import WorldListener
 from sim.world.requests import Request
 
 
@@ -27,7 +27,7 @@ class _Machine:
     """How many questions of other hosts were seen."""
 
 
-class Guests(Watcher):
+class Guests(WorldListener):
     """It costs no time until a host has its first guest."""
 
     def __init__(self, world: BareWorld) -> None:

@@ -26,8 +26,8 @@ from ringipam.api.request import Verb
 from ringipam.errors import RequestError
 from sim.play.site import ANSWER_MS_MAX
 from sim.world.cluster import BareWorld
-from sim.world.listener import Watcher
 from sim.world.host import Host
+from sim.world.listener import WorldListener
 from sim.world.requests import Request
 
 QUIET_TURNS = 10
@@ -52,7 +52,7 @@ class _Call:
     is_resumed: bool = False
 
 
-class Turns(Watcher):
+class Turns(WorldListener):
     """All asynchronous clients of a cluster share it."""
 
     def __init__(self, world: BareWorld) -> None:

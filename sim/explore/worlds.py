@@ -89,7 +89,7 @@ class World:
     """The number of hosts that die on a path at most."""
     newcomers: tuple[int, ...] = ()
     """Hosts that two others must have on disk before they possess anything (safety.md S4)."""
-    keepers: int = 0
+    lasting_copies: int = 0
     """How many other hosts store each lasting lease (`--copies`)."""
     meanwhile: tuple[tuple[int, Verb], ...] = ()
     """Requests, with their hosts, that are answered before the exploration begins. Then all links are lost."""
@@ -426,7 +426,7 @@ WORLDS = (
         waits_ms=(600,),
         deaths=1,
         quick_disks=True,
-        keepers=2,
+        lasting_copies=2,
     ),
     World(
         "user-and-absence",
@@ -442,7 +442,7 @@ WORLDS = (
         deaths=1,
         no_links=((0, 2),),
         quick_disks=True,
-        keepers=2,
+        lasting_copies=2,
     ),
     World(
         "leave",
@@ -573,6 +573,6 @@ def settings(world: World, place: int) -> Settings:
         housekeeping_ms=NEVER_MS,
         anti_entropy_ms=world.anti_entropy_ms,
         election_ms=world.election_ms,
-        copies=world.keepers,
+        copies=world.lasting_copies,
         verify=bool(world.restored),
     )

@@ -104,7 +104,7 @@ class _CalmTime:
 
 
 class Run:
-    """A run that has not started, so that watchers can be added and its faults and requests inspected.
+    """A run that has not started, so that checkers can be added and its faults and requests inspected.
 
     Raises RequestError for a plan with a mutant that does not exist, or with a fault that its profile rules out.
     """

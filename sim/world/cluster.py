@@ -1,4 +1,4 @@
-"""The simulated world: hosts, a network, and the requests of users. Its watchers see every event."""
+"""The simulated world: hosts, a network, and the requests of users. Its listeners see every event."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -14,8 +14,8 @@ from ringipam.model.address import Cidr, Range, parse_address, parse_cidr
 from ringipam.model.forming import Init, parse_init
 from ringipam.model.lease import Lease
 from sim.world.doubts import Doubts
-from sim.world.listener import HOOKS, NoOrders, Watcher
 from sim.world.host import Host, Trap
+from sim.world.listener import HOOKS, NoOrders, WorldListener
 from sim.world.loop import Loop
 from sim.world.lulls import Lulls
 from sim.world.mesh import diameter
@@ -111,7 +111,7 @@ class BareWorld:
         self._open: dict[str, dict[int, Request]] = {}
         self._releases: list[Request] = []
         self._numbers = 0
-        self.checkers: list[Watcher] = []
+        self.checkers: list[WorldListener] = []
         for name in names:
             peers = dial(name) if dial is not None else [other for other in names if other != name]
             self.add_host(name, init(name) if callable(init) else init, peers)
@@ -160,7 +160,7 @@ class BareWorld:
         self.doubts.copied(original, name)
         return host
 
-    def watch(self, checker: Watcher, *, first: bool = False) -> None:
+    def watch(self, checker: WorldListener, *, first: bool = False) -> None:
         """Call a checker from now on. Only the methods that it overrides cost time.
 
         A checker that is `first` also sees the step in which another one finds a violation.
@@ -170,8 +170,7 @@ class BareWorld:
 
     def _rehook(self) -> None:
         self._hooks = {
-            name: [getattr(c, name) for c in self.checkers if getattr(type(c), name) is not getattr(Watcher, name)]
-            for name in HOOKS
+            name: [getattr(checker, name) for checker in self.checkers if checker.overrides(name)] for name in HOOKS
         }
         self._on_step, self._on_act, self._on_change = (self._hooks[name] for name in ("stepped", "acted", "changed"))
 

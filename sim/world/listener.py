@@ -1,4 +1,4 @@
-"""What the world takes from above: watchers, such as checkers, and the orders of operators."""
+"""What the world takes from above: listeners, such as checkers, and the orders of operators."""
 
 from ringipam.core.durable import Change
 from ringipam.core.events import Effect, Event
@@ -20,11 +20,14 @@ HOOKS = (
     "settled",
     "finished",
 )
-"""The methods of a watcher that the world calls."""
+"""The methods of a listener that the world calls."""
 
 
-class Watcher:
+class WorldListener:
     """The world calls the methods that a subclass overrides."""
+
+    def overrides(self, hook: str) -> bool:
+        return getattr(type(self), hook) is not getattr(WorldListener, hook)
 
     def stepped(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
         """After every step of a peer; `event` is None for its start."""

@@ -24,11 +24,11 @@ from ringipam.model.address import Range, address_text
 from ringipam.model.lease import GATEWAY, TICKET, Lease, holder_text, is_device, lasting_class
 
 
-class Keeper(NamedTuple):
+class Custodian(NamedTuple):
     """The peer that says it keeps a lease from another ring; "" if no peer does (lasting/other_ring.py)."""
 
     peer: str
-    is_untold: bool
+    is_untold: bool = False
     """The owner of the address did not know of the lease when the peer said so."""
 
 
@@ -134,29 +134,29 @@ class Admission(Part):
     def may_bring_any(self) -> bool:
         """Whether this host may bring leases from another ring now.
 
-        A long hold is no obstacle: with `--on-restart verify`, this host may be waiting for a keeper that has failed.
+        A long hold is no obstacle: with `--on-restart verify`, this host may wait for a custodian that has failed.
         """
         is_known = self.shared.compared or not self.members.others()
         is_stopped = self.history.fenced or self.history.recovering or self.history.hold_passes
         return self.possession.complete() and is_known and not is_stopped
 
-    def is_brought(self, lease: Lease, keeper: Keeper) -> bool:
+    def is_brought(self, lease: Lease, custodian: Custodian) -> bool:
         """Whether another host has already brought or kept the lease, so that this host may forget it."""
-        is_kept = bool(keeper.peer) and not keeper.is_untold and not self.members.gone(keeper.peer)
+        is_kept = bool(custodian.peer) and not custodian.is_untold and not self.members.gone(custodian.peer)
         return is_kept or self._is_lasting(lease)
 
-    def stands_by(self, lease: Lease, keeper: Keeper) -> bool:
+    def stands_by(self, lease: Lease, custodian: Custodian) -> bool:
         """Whether this host stands by: another host is about to tell the owner of the lease, and could still fail."""
-        is_busy = keeper.is_untold and self.members.reachable(keeper.peer) and not self.members.gone(keeper.peer)
-        return is_busy and not self._is_lasting(lease)
+        is_busy = custodian.is_untold and self.members.reachable(custodian.peer)
+        return is_busy and not self.members.gone(custodian.peer) and not self._is_lasting(lease)
 
     def _is_lasting(self, lease: Lease) -> bool:
         known = self.register.changes.get(lease.at)
         return known is not None and (known.lease.lease == lease.lease or (known.held and known.lease.id == lease.id))
 
-    def must_keep_again(self, lease: Lease, keeper: Keeper, kept_here: Collection[str]) -> bool:
+    def must_keep_again(self, lease: Lease, custodian: Custodian, kept_here: Collection[str]) -> bool:
         """Whether the others rely on this host to keep a lease, but its disk is too old to know that."""
-        return keeper.peer == self.me and keeper.is_untold and lease.lease not in kept_here
+        return custodian.peer == self.me and custodian.is_untold and lease.lease not in kept_here
 
     def may_bring(self, lease: Lease) -> bool:
         """Whether a lease from another ring may become a lasting lease here.

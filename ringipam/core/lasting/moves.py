@@ -165,10 +165,10 @@ class Moves(Part):
         return NotReadyError(f"{lease.id} cannot move here, as {reason}: {GONE_OR_BACK}")
 
     def _heard(self, lease: Lease, place: Place, attempts: int, exchange: Exchange[GuestAnswer]) -> None:
-        keepers = [name_of(peer) for peer, answer in exchange.answers.items() if not answer.is_free]
-        if keepers:
-            text = f"{lease.address} of {lease.id} is connected on {keepers[0]}: first call disconnect_guest there"
-            self._finish(lease, InUseError(text, holder={"id": lease.id, "host": keepers[0]}))
+        connected_on = [name_of(peer) for peer, answer in exchange.answers.items() if not answer.is_free]
+        if connected_on:
+            text = f"{lease.address} of {lease.id} is connected on {connected_on[0]}: first call disconnect_guest there"
+            self._finish(lease, InUseError(text, holder={"id": lease.id, "host": connected_on[0]}))
         elif exchange.silent:
             self._finish(lease, self._silence(lease, exchange.silent[0]))
         else:

@@ -5,11 +5,11 @@ All hosts of the old ring know these leases. The first host that joins the new r
     brought ── nobody has the address ────────────────────────▶ a lasting lease again
        └────── somebody has it, or its owner cannot be asked ──▶ kept, untold ── the owner knows ──▶ kept
 
-A *kept* lease is a lease of this host, its *keeper*. It is a conflict until the owner grants the address or an operator
-resolves it. The keeper names itself in a shared document. So hosts that come later do not raise the conflict again
-while the keeper is a member. While the owner is untold, the later hosts stand by, and keep the lease if the keeper
-fails. A keeper never gives a lease up in favour of another keeper, which could fail too. If two hosts have kept a
-lease, the conflict stays until an operator resolves it.
+A *kept* lease is a lease of this host, its *custodian*. It is a conflict until the owner grants the address or an
+operator resolves it. The custodian names itself in a shared document. So hosts that come later do not raise the
+conflict again while the custodian is a member. Until the owner knows, the later hosts stand by, and keep the lease if
+the custodian fails. A custodian never gives a lease up in favour of another custodian, which could fail too. If two
+hosts have kept a lease, the conflict stays until an operator resolves it.
 """
 
 from collections import deque
@@ -24,7 +24,7 @@ from ringipam.core import keys
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.documents.kinds import KEPT
 from ringipam.core.durable import Stored
-from ringipam.core.holders.admission import Admission, Keeper
+from ringipam.core.holders.admission import Admission, Custodian
 from ringipam.core.identity.rejoin import store_brought
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.ownership.search import Searches, Waiter
@@ -42,7 +42,7 @@ ASKED_MAX = 64
 NEXT_MS = 100
 """How soon the next addresses are asked for. Until then, their owners can issue them."""
 UNTOLD = " untold"
-"""Follows the keeper's id in the shared document, until the owner of the address knows of the lease."""
+"""Follows the custodian's id in the shared document, until the owner of the address knows of the lease."""
 
 
 class _Asked(NamedTuple):
@@ -64,7 +64,7 @@ class LeasesFromOtherRing(Part):
         self._kept_here = {lease.lease for lease in self._leases if keys.KEPT_HERE.of(lease.lease).read(stored.meta)}
         """The numbers of the leases that this host has kept. A kept lease that it no longer has was released."""
         for lease in self._leases:
-            if not self._is_keeper(lease):
+            if not self._is_custodian(lease):
                 self.table.reserve(lease)
         self._asked: dict[int, _Asked] = {}
         """Address → the search for it."""
@@ -123,14 +123,14 @@ class LeasesFromOtherRing(Part):
         """Take the next step for a lease. Returns whether no step is left."""
         if self.ranges.of(brought.at) is not None:
             self.effects.warnings.pop(f"brought {brought.address}", None)
-        if self._is_keeper(brought):
+        if self._is_custodian(brought):
             return self._dismiss_others(brought)
         lease = self._lasting.name_clashes.as_brought(brought)
-        keeper = self._published(lease)
-        if self._rules.stands_by(lease, keeper):
+        custodian = self._published(lease)
+        if self._rules.stands_by(lease, custodian):
             self._stop(lease.at)
             return False
-        if self._rules.is_brought(lease, keeper):
+        if self._rules.is_brought(lease, custodian):
             self._stop(lease.at)
             self.table.end_reservation(lease.at)
             return not self._warn_of_other_hardware(brought)
@@ -182,7 +182,7 @@ class LeasesFromOtherRing(Part):
     def _has(self, lease: Lease) -> bool:
         return lease.lease in self.leases.by_number or lease.lease in self.holders.displaced.keys
 
-    def _is_keeper(self, lease: Lease) -> bool:
+    def _is_custodian(self, lease: Lease) -> bool:
         """Whether this host keeps a lease as its own, or did until it was released."""
         return self._has(lease) or lease.lease in self._kept_here
 
@@ -207,15 +207,15 @@ class LeasesFromOtherRing(Part):
         owner = self.possession.ring.at(kept.at).owner
         return owner != self.me and bool(self._disputes.untold(owner, kept.span))
 
-    def _published(self, lease: Lease) -> Keeper:
-        keeper, untold, _ = self.shared.of(KEPT).text(lease.lease).partition(UNTOLD)
-        if keeper in self.former.left_behind:
-            return Keeper("", is_untold=False)  # this host has kept it before, and has given it back to the other ring
-        return Keeper(keeper, bool(untold))
+    def _published(self, lease: Lease) -> Custodian:
+        custodian, untold, _ = self.shared.of(KEPT).text(lease.lease).partition(UNTOLD)
+        if custodian in self.former.left_behind:
+            return Custodian("")  # this host has kept it before, and has given it back to the other ring
+        return Custodian(custodian, bool(untold))
 
-    def _publish(self, kept: Lease, keeper: str) -> None:
+    def _publish(self, kept: Lease, custodian: str) -> None:
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
-            self.shared.of(KEPT).set(kept.lease, keeper)
+            self.shared.of(KEPT).set(kept.lease, custodian)
 
     def _must_insist(self, lease: Lease, asked: _Asked | None) -> bool:
         holders = [denied.holder for denied in asked.waiter.refused.values()] if asked is not None else []

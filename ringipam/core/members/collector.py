@@ -2,7 +2,7 @@
 
 Among many members, a rumour for each change would cost too much, and calm hosts compare their members only once a
 minute. So a host sends its new record to the *collector*, the reachable member with the lowest id. The collector sends
-what it has collected to its neighbours. A host without a link to the collector gets the batches from its watcher
+what it has collected to its neighbours. A host without a link to the collector gets the batches from its lookout
 (beats.py). So a batch costs each host one message. Anti-entropy delivers what gets lost.
 """
 

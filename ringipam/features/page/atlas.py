@@ -9,7 +9,7 @@ from typing import override
 from ringipam.core.part import Messages, Verbs
 from ringipam.core.ring.intervals import Intervals
 from ringipam.features.page.census import use_of
-from ringipam.features.page.cluster_query import Book, Origins, Survey
+from ringipam.features.page.cluster_query import Book, ClusterQuery, Origins
 from ringipam.features.page.messages import Cell, Tallies, Tally, TallyQuery
 from ringipam.features.page.requests import CELL_BITS, CellReport, MapOwnerReport, MapReport, ShowMap
 from ringipam.model.address import Cidr, Range
@@ -58,7 +58,7 @@ def _leased_and_spare(grid: Grid, book: Book) -> tuple[Counter[int], Counter[int
     return grid.count(in_blocks, outside), grid.count(spare_blocks, spare_singles)
 
 
-class Atlas(Survey[Tally]):
+class Atlas(ClusterQuery[Tally]):
     @override
     def messages(self) -> Messages:
         return {TallyQuery: self._asked, Tallies: self.exchanges.answered}
@@ -72,7 +72,7 @@ class Atlas(Survey[Tally]):
 
     def _show(self, request: int, verb: ShowMap) -> None:
         question = partial(TallyQuery, view=verb.cidr)
-        self.survey(request, question, partial(self._tallies, verb.cidr), partial(self._report, verb.cidr))
+        self.ask_all(request, question, partial(self._tallies, verb.cidr), partial(self._report, verb.cidr))
 
     def _tallies(self, view: Cidr, absent: Sequence[str]) -> Iterator[Tally]:
         grid = Grid(view)

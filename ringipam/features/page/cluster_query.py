@@ -30,7 +30,7 @@ class Origins(NamedTuple):
     missing: list[str]
 
 
-class Survey[F: FromSource](Part):
+class ClusterQuery[F: FromSource](Part):
     def __init__(self, peer: Peer) -> None:
         super().__init__(peer.state)
         self._peer = peer
@@ -45,7 +45,7 @@ class Survey[F: FromSource](Part):
             leases = replicas.of(info.peer).values()
             yield Source(info.peer, info.commit, info.age_ms), ((lease.at, lease) for lease in leases)
 
-    def survey(
+    def ask_all(
         self,
         request: int,
         question: Callable[[int, tuple[str, ...]], Body],

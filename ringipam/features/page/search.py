@@ -15,7 +15,7 @@ from ringipam.core.part import Messages, Verbs
 from ringipam.core.peer import Peer
 from ringipam.core.state import AddressNames
 from ringipam.errors import RequestError
-from ringipam.features.page.cluster_query import Origins, Survey
+from ringipam.features.page.cluster_query import ClusterQuery, Origins
 from ringipam.features.page.messages import AllHits, Hits, HitsQuery
 from ringipam.features.page.requests import HITS_MAX, Find, HitsReport
 from ringipam.model.lease import Lease, as_claimed, machine_of
@@ -44,7 +44,7 @@ def _best(text: str, leases: Iterable[Lease], names: AddressNames) -> list[Lease
     return nsmallest(HITS_MAX, leases, rank)
 
 
-class Search(Survey[Hits]):
+class Search(ClusterQuery[Hits]):
     def __init__(self, peer: Peer) -> None:
         super().__init__(peer)
         self._names = peer.state.address_names
@@ -62,7 +62,7 @@ class Search(Survey[Hits]):
 
     def _find(self, request: int, verb: Find) -> None:
         question = partial(HitsQuery, text=verb.text)
-        self.survey(request, question, partial(self._hits, verb.text), partial(self._report, verb.text))
+        self.ask_all(request, question, partial(self._hits, verb.text), partial(self._report, verb.text))
 
     def _hits(self, text: str, absent: Sequence[str]) -> Iterator[Hits]:
         for source, book in self.books(absent):

@@ -5,11 +5,11 @@ from ringipam.core.peer import Peer
 from ringipam.features.pods.choices import Choices
 from ringipam.features.pods.gateways import IdleGateways
 from ringipam.features.pods.stays import Stays
-from ringipam.features.pods.updater import Keeper
+from ringipam.features.pods.updater import StayUpdater
 
 
 def add_parts(peer: Peer, stored: Stored) -> None:
     stays = Stays(peer.shared, peer.planned)
-    Keeper(peer, stays)
+    StayUpdater(peer, stays)
     Choices(peer, stays)
     IdleGateways(peer, stays)

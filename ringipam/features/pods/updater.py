@@ -30,7 +30,7 @@ from ringipam.model.times import timestamp_text
 UPDATE_MS = 10_000
 
 
-class Keeper(Part):
+class StayUpdater(Part):
     def __init__(self, peer: Peer, stays: Stays) -> None:
         super().__init__(peer.state)
         self._stays = stays

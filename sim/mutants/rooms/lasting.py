@@ -124,7 +124,7 @@ TESTED = (
         "S36",
         "released-user-is-kept-again",
         "A host brings a user again that was released there before the owner knew of it.",
-        Edit(LeasesFromOtherRing._is_keeper, " or lease.lease in self._kept_here", ""),
+        Edit(LeasesFromOtherRing._is_custodian, " or lease.lease in self._kept_here", ""),
     ),
     caught_by_tests(
         "S36",

@@ -207,7 +207,7 @@ def test_a_host_that_comes_back_gets_no_ended_lease_although_a_member_was_silent
     assert "web" not in leases_on(world, "h2")
 
 
-def test_a_released_user_stays_released_if_the_disk_of_her_keeper_is_put_back() -> None:
+def test_a_released_user_stays_released_if_the_disk_of_her_custodian_is_put_back() -> None:
     world, ann = two_rings()
     world.run_for(3_000)
     answer(world, "h1", Release("first-on-h1"))

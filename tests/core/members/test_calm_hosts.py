@@ -152,7 +152,7 @@ def test_all_know_of_a_frozen_daemon_and_of_a_crash() -> None:
     check_losses(calmed(world_of(5)), ["h1", "h3", "h5"])
 
 
-def test_a_frozen_daemon_is_found_although_its_watcher_is_frozen_too() -> None:
+def test_a_frozen_daemon_is_found_although_its_lookout_is_frozen_too() -> None:
     world = calmed(world_of(5, checked=False))
 
     for name in "h2", "h3":

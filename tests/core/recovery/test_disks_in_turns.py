@@ -193,8 +193,8 @@ def test_the_search_for_lost_leases_goes_on_after_the_lost_directory_has_run_els
     world = world_of(copies=1, checked=False)
     allocate(world, "h2", ["web"])
     world.run_for(5_000)
-    (keeper,) = copies_of(world, "h2")
-    world.crash(keeper)
+    (replica_host,) = copies_of(world, "h2")
+    world.crash(replica_host)
     first = start_with(world, None)
     world.run_for(20_000)
     other = world.add_host("h9", "observer", ["h1", "h3"])
@@ -204,7 +204,7 @@ def test_the_search_for_lost_leases_goes_on_after_the_lost_directory_has_run_els
     world.run_for(15_000)
     world.crash("h9")
 
-    world.restart(keeper)
+    world.restart(replica_host)
     world.run_for(60_000)
 
     assert leases_on(world, "h2") == {"web"}
