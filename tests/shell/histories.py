@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 
 import trio
+from invariants import watch
 from msgspec import structs
-from watchers import watch
 from world import PORT, Request, Violation, World, simulated
 
 from ringipam.api.cluster import ShowPlan

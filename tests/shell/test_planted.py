@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 from histories import run
-from watchers import NothingLeasedTwice, NothingPossessedTwice
+from invariants import NothingLeasedTwice, NothingPossessedTwice
 from world import Host, Violation, World, simulated
 
 from ringipam.core.durable import Change, PutLease, PutMeta, PutTokens

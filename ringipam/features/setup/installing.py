@@ -23,9 +23,9 @@ from ringipam.features import FEATURES
 from ringipam.features.setup import checks, greetings, paths, routers, service, trial, tunnels
 from ringipam.features.setup.connections import Connections
 from ringipam.features.setup.dialogue import Dialogue
+from ringipam.features.setup.discovery import Survey
 from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step, alone_as_root, digest
 from ringipam.features.setup.roles import Role, listed
-from ringipam.features.setup.survey import Survey
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.address import Cidr, parse_range
 from ringipam.model.config import Config
