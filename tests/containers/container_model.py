@@ -20,7 +20,7 @@ from ringipam.model.lease import VIA, Lease
 
 MEMORY_DISK = Path("/dev/shm")
 QUIET_S = 900
-"""Reaper, keeper and watcher need some minutes to find what nobody reports."""
+"""The reaper, the reconciler and the watcher need some minutes to find what nobody reports."""
 QUIET_EVERY = 4
 """Only every fourth seed waits for that, as it takes as long as all the rest."""
 

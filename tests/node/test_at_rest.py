@@ -143,7 +143,7 @@ def test_no_task_of_a_calm_host_polls(host: str, tmp_path: Path, monkeypatch: py
     run_in(host, rest)
 
     # These two look at counters in the same wake-ups. `FileChanges` hears of the mounts of all other tests.
-    counting = {"features.routes.host.RouteKeeper.keep_routes", "features.by_routes.holdings.Holdings.run"}
+    counting = {"features.routes.host.RouteMaintainer.keep_routes", "features.by_routes.holdings.Holdings.run"}
     busy = {name: count for name, count in steps.of_task.items() if count > 10 * 8}
     assert busy.keys() <= {*counting, "node.file_changes.FileChanges.run", "node.driver.Driver.keep_time"}, busy
     assert 0 < steps.of_task["node.driver.Driver.keep_time"] <= 10 * 25

@@ -62,7 +62,7 @@ from ringipam.node.store.store import Store
 pytestmark = pytest.mark.long
 
 
-class Keeper(Protocol):
+class StoreUnderTest(Protocol):
     def commit(self, changes: Sequence[Change]) -> None: ...
     def load(self) -> Stored: ...
     def reopen(self) -> None: ...
@@ -86,12 +86,12 @@ class Memory:
 
 
 @contextmanager
-def in_memory() -> Iterator[Keeper]:
+def in_memory() -> Iterator[StoreUnderTest]:
     yield Memory()
 
 
 @contextmanager
-def on_disk() -> Iterator[Keeper]:
+def on_disk() -> Iterator[StoreUnderTest]:
     with tempfile.TemporaryDirectory() as directory:
         store = Store.open(Path(directory) / "data")
         try:
@@ -231,15 +231,15 @@ RING = PutTokens((), ((ALL_ADDRESSES.start, NOBODY),))
 @settings(max_examples=40)
 def test_any_changes_add_up_to_what_the_reference_says(opened: Opened, data: st.DataObject) -> None:
     expected = Stored()
-    with opened() as keeper:
+    with opened() as store:
         for changes in [[RING], *data.draw(commits)]:
-            keeper.commit(changes)
+            store.commit(changes)
             for change in changes:
                 expected.apply(change)
 
-        assert keeper.load() == expected
-        keeper.reopen()
-        assert keeper.load() == expected
+        assert store.load() == expected
+        store.reopen()
+        assert store.load() == expected
 
 
 @both
@@ -252,11 +252,11 @@ def test_every_kind_of_change_is_kept(opened: Opened, kind: type, data: st.DataO
     for change in changes:
         expected.apply(change)
 
-    with opened() as keeper:
-        keeper.commit(changes)
-        keeper.reopen()
+    with opened() as store:
+        store.commit(changes)
+        store.reopen()
 
-        assert keeper.load() == expected
+        assert store.load() == expected
 
 
 @both
@@ -265,42 +265,42 @@ def test_every_kind_of_change_is_kept(opened: Opened, kind: type, data: st.DataO
 def test_who_begins_anew_keeps_the_leases_and_whom_to_dial(opened: Opened, data: st.DataObject) -> None:
     """A peer that gets a new identity keeps its leases and the addresses that it dials."""
     expected = Stored()
-    with opened() as keeper:
+    with opened() as store:
         for changes in [*data.draw(commits), [SOMEBODY, BeginAnew("host9.ffff")]]:
-            keeper.commit(changes)
+            store.commit(changes)
             for change in changes:
                 expected.apply(change)
 
-        assert keeper.load() == expected
+        assert store.load() == expected
         assert expected.meta.keys() == {"peer", "formerly", "dial"}
 
 
 @both
 def test_a_new_store_holds_nothing(opened: Opened) -> None:
-    with opened() as keeper:
-        assert keeper.load() == Stored()
+    with opened() as store:
+        assert store.load() == Stored()
 
 
 @both
 def test_changes_of_one_commit_are_made_in_their_order(opened: Opened) -> None:
     first, second = Claim(0, 1, "host1.3f9a", "host1.3f9a"), Claim(0, 2, "host2.77c1", "host1.3f9a")
 
-    with opened() as keeper:
-        keeper.commit([RING])
-        keeper.commit([PutTokens((), ((7, first), (8, first))), PutTokens((7,), ()), PutTokens((8,), ((8, second),))])
+    with opened() as store:
+        store.commit([RING])
+        store.commit([PutTokens((), ((7, first), (8, first))), PutTokens((7,), ()), PutTokens((8,), ((8, second),))])
 
-        assert keeper.load().tokens == {0: NOBODY, 8: second}
+        assert store.load().tokens == {0: NOBODY, 8: second}
 
 
 @both
 def test_a_commit_of_many_rows_leaves_those_that_it_put_and_did_not_drop(opened: Opened) -> None:
     claim = Claim(0, 1, "host1.3f9a", "host1.3f9a")
 
-    with opened() as keeper:
-        keeper.commit([PutTokens((), tuple((first, claim) for first in range(300)))])
-        keeper.commit([PutTokens(tuple(range(2, 300, 2)), ((4, claim),)), PutTokens((1, 3), ())])
+    with opened() as store:
+        store.commit([PutTokens((), tuple((first, claim) for first in range(300)))])
+        store.commit([PutTokens(tuple(range(2, 300, 2)), ((4, claim),)), PutTokens((1, 3), ())])
 
-        assert sorted(keeper.load().tokens) == [0, 4, *range(5, 300, 2)]
+        assert sorted(store.load().tokens) == [0, 4, *range(5, 300, 2)]
 
 
 @both
@@ -309,28 +309,28 @@ def test_a_commit_of_many_rows_leaves_those_that_it_put_and_did_not_drop(opened:
 @given(order=st.permutations(["A", "B", "A"]))
 @settings(max_examples=5)
 def test_the_last_of_two_values_for_one_key_stands(opened: Opened, order: list[str]) -> None:
-    with opened() as keeper:
-        keeper.commit([PutMeta("peer", value) for value in order])
+    with opened() as store:
+        store.commit([PutMeta("peer", value) for value in order])
 
-        assert keeper.load().meta == {"peer": order[-1]}
+        assert store.load().meta == {"peer": order[-1]}
 
 
 @both
 @pytest.mark.parametrize(("start", "end"), [(IPV4, IPV4_END), ALL_ADDRESSES])
 def test_the_last_address_of_a_family_can_be_in_a_range(opened: Opened, start: int, end: int) -> None:
     conflict = Conflict(start, end, ("host1.3f9a",), 5, "host2.77c1")
-    with opened() as keeper:
+    with opened() as store:
         rest = Resting(end - 1, end, 99, strict=True)
-        keeper.commit([Rows((), (rest,)), PutConflict(conflict)])
+        store.commit([Rows((), (rest,)), PutConflict(conflict)])
 
-        assert keeper.load().quarantine == {end - 1: rest}
-        assert keeper.load().conflicts == {(start, end): conflict}
+        assert store.load().quarantine == {end - 1: rest}
+        assert store.load().conflicts == {(start, end): conflict}
 
 
 @both
 def test_the_ranges_of_both_families_are_kept(opened: Opened) -> None:
-    with opened() as keeper:
-        keeper.commit([PutRange(parse_cidr("10.32.0.0/12")), PutRange(parse_cidr("fd00::/64"))])
-        keeper.reopen()
+    with opened() as store:
+        store.commit([PutRange(parse_cidr("10.32.0.0/12")), PutRange(parse_cidr("fd00::/64"))])
+        store.reopen()
 
-        assert keeper.load().ranges == {parse_address("10.32.0.0"): 12, parse_address("fd00::"): 64}
+        assert store.load().ranges == {parse_address("10.32.0.0"): 12, parse_address("fd00::"): 64}

@@ -33,7 +33,7 @@ SWEEP_PAUSE_S = 0.2
 WHAT = "published ports"
 
 
-class PortKeeper:
+class PortMaintainer:
     def __init__(self, host: Host, stack: ExitStack) -> None:
         """`stack` closes its sockets."""
         self._host = host

@@ -68,7 +68,7 @@ class Observer:
         return self._bridges != before
 
 
-class TableKeeper:
+class TableMaintainer:
     """Writes the table for the first guest, and again when its plan changes or another program removes it."""
 
     def __init__(self, host: Host) -> None:

@@ -42,15 +42,15 @@ PROGRAMS = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin"
 @asynccontextmanager
 async def open_host(host: Host) -> AsyncIterator[None]:
     async with running() as nursery:
-        keeper = DhcpKeeper(host, nursery)
-        host.warn_by(keeper.warnings)
-        nursery.start_soon(keeper.run)
+        maintainer = DhcpMaintainer(host, nursery)
+        host.warn_by(maintainer.warnings)
+        nursery.start_soon(maintainer.run)
         if host.takes_addresses:
             nursery.start_soon(watch_use, host)
         yield
 
 
-class DhcpKeeper:
+class DhcpMaintainer:
     def __init__(self, host: Host, nursery: trio.Nursery) -> None:
         self._host = host
         self._nursery = nursery

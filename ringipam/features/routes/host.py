@@ -29,7 +29,7 @@ from ringipam.features.routes.requests import RoutesReport, ShowRoutes, ShowTunn
 from ringipam.features.routes.rules import route_inputs
 from ringipam.features.routes.stranded import StrandedConnections
 from ringipam.features.routes.table import RouteTable, paced
-from ringipam.features.routes.tunnel import TunnelKeeper
+from ringipam.features.routes.tunnel import TunnelMaintainer
 from ringipam.features.routes.tunnel_paths import Paths
 from ringipam.host import Host, Routing
 from ringipam.host.strangers import RESOLV_CONF
@@ -57,20 +57,20 @@ would keep OSPF from passing on a new one."""
 @asynccontextmanager
 async def open_host(host: Host) -> AsyncIterator[None]:
     """Keep routes during the block. Then they stay, as containers go on while the daemon is down."""
-    keeper = RouteKeeper(host)
-    host.warn_by(keeper.warnings)
-    host.views[ShowRoutes] = lambda _: keeper.show()
-    host.views[ShowTunnels] = lambda _: keeper.show_tunnels()
-    host.tunnel_mtu = keeper.tunnel_mtu
-    host.api_hooks.metrics.append(keeper.tunnel.metrics)
-    host.before_stop.append(keeper.remove_if_none_is_needed)
-    tasks = [keeper.tunnel.keep_looking, keeper.tunnel.keep_addresses]
-    if keeper.mode == "off":
-        tasks.append(keeper.remove_tunnel)
+    routes = RouteMaintainer(host)
+    host.warn_by(routes.warnings)
+    host.views[ShowRoutes] = lambda _: routes.show()
+    host.views[ShowTunnels] = lambda _: routes.show_tunnels()
+    host.tunnel_mtu = routes.tunnel_mtu
+    host.api_hooks.metrics.append(routes.tunnel.metrics)
+    host.before_stop.append(routes.remove_if_none_is_needed)
+    tasks = [routes.tunnel.keep_looking, routes.tunnel.keep_addresses]
+    if routes.mode == "off":
+        tasks.append(routes.remove_tunnel)
     else:
-        tasks += [keeper.keep_routes, keeper.stranded.keep]
+        tasks += [routes.keep_routes, routes.stranded.keep]
         # These can take long: name servers that do not answer, and the lock of iptables.
-        tasks += [keeper.observers.names.keep, keeper.firewalls.keep_iptables, keeper.firewalls.keep_nftables]
+        tasks += [routes.observers.names.keep, routes.firewalls.keep_iptables, routes.firewalls.keep_nftables]
     async with running(*tasks):
         yield
 
@@ -79,7 +79,7 @@ def _no_inputs(_peer: object) -> None:
     """A daemon without routes follows nothing."""
 
 
-class RouteKeeper:
+class RouteMaintainer:
     def __init__(self, host: Host) -> None:
         self.mode = host.config.route_mode
         """`direct`, `export` or `off`."""
@@ -90,7 +90,7 @@ class RouteKeeper:
         self._table = RouteTable(host.table.netlink, self._let_requests_pass, host.presence.is_alone)
         self._entries = Entries(host.config.name, self._table)
         self.firewalls = Firewalls(self._problems, host.port)
-        self.tunnel = TunnelKeeper(host, self._problems, self._news.wake)
+        self.tunnel = TunnelMaintainer(host, self._problems, self._news.wake)
         self.stranded = StrandedConnections(host.table.netlink)
         self.observers = Observers(host, self._entries, self.tunnel.move, self._news.wake)
         self._planner = Planner(self.mode, host.port)

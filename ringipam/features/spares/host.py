@@ -59,10 +59,10 @@ TRIES_MAX = 64
 @asynccontextmanager
 async def open_host(host: Host) -> AsyncIterator[None]:
     async with running() as nursery:
-        keeper = SpareKeeper(host, nursery)
-        host.warn_by(keeper.warnings)
-        host.views[ShowSpares] = lambda _: keeper.show()
-        nursery.start_soon(keeper.run if host.takes_addresses and keeps_tags() else keeper.note_stranded)
+        maintainer = SpareMaintainer(host, nursery)
+        host.warn_by(maintainer.warnings)
+        host.views[ShowSpares] = lambda _: maintainer.show()
+        nursery.start_soon(maintainer.run if host.takes_addresses and keeps_tags() else maintainer.note_stranded)
         yield
 
 
@@ -79,7 +79,7 @@ class Spare(NamedTuple):
         return range(self.first, self.first + self.size)
 
 
-class SpareKeeper:
+class SpareMaintainer:
     def __init__(self, host: Host, nursery: trio.Nursery) -> None:
         self._host = host
         self._announcements = host.announcements

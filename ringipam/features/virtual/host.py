@@ -55,15 +55,15 @@ LEASE_MS = 10_000
 async def open_host(host: Host) -> AsyncIterator[None]:
     async with running() as nursery:
         if host.takes_addresses:
-            keeper = GroupKeeper(host, nursery)
-            host.warn_by(keeper.warnings)
-            host.on_reload.append(keeper.reload)
-            nursery.start_soon(keeper.run)
+            maintainer = GroupMaintainer(host, nursery)
+            host.warn_by(maintainer.warnings)
+            host.on_reload.append(maintainer.reload)
+            nursery.start_soon(maintainer.run)
             nursery.start_soon(collect_neighbours, host)
         yield
 
 
-class GroupKeeper:
+class GroupMaintainer:
     def __init__(self, host: Host, nursery: trio.Nursery) -> None:
         self._host = host
         self._netlink = host.table.netlink

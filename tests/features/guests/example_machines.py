@@ -20,10 +20,10 @@ OWN_FILES = """
 class Machine:
     """A host with its own name, /etc, /run and /var/lib."""
 
-    def __init__(self, host, keeper, program):
+    def __init__(self, host, sleeper, program):
         self._program = program
-        self._root = Path(f"/proc/{keeper.pid}/root")
-        self._enter = ["nsenter", f"--target={keeper.pid}", "--net", "--mount", "--uts", f"--wd={host.directory}"]
+        self._root = Path(f"/proc/{sleeper.pid}/root")
+        self._enter = ["nsenter", f"--target={sleeper.pid}", "--net", "--mount", "--uts", f"--wd={host.directory}"]
 
     def namespace(self, name):
         return self._root / "run/netns" / name
@@ -46,9 +46,9 @@ def machine_of(host, example):
     (host.directory / example.name).write_text(example.read_text())
     (host.directory / "password").hardlink_to(host.lab.password)
     command = [*host.inside, "unshare", "--mount", "--uts", "sh", "-ec", OWN_FILES, host.name]
-    with subprocess.Popen(command, cwd=host.directory) as keeper:
+    with subprocess.Popen(command, cwd=host.directory) as sleeper:
         try:
-            until("the machine is there", lambda: Path(f"/proc/{keeper.pid}/comm").read_text() == "sleep\n")
-            yield Machine(host, keeper, example.name)
+            until("the machine is there", lambda: Path(f"/proc/{sleeper.pid}/comm").read_text() == "sleep\n")
+            yield Machine(host, sleeper, example.name)
         finally:
-            keeper.kill()
+            sleeper.kill()

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from ringipam.errors import NotReadyError
-from ringipam.features.spares.host import SpareKeeper
+from ringipam.features.spares.host import SpareMaintainer
 
 EXPERIMENTAL = 253
 """No kernel has such a module for this protocol."""
@@ -15,4 +15,4 @@ async def test_addresses_names_the_modules(monkeypatch: pytest.MonkeyPatch, nurs
     monkeypatch.setattr("socket.IPPROTO_UDP", EXPERIMENTAL)
 
     with pytest.raises(NotReadyError, match="modprobe -a tcp_diag udp_diag"):
-        await SpareKeeper(Mock(), nursery).show()
+        await SpareMaintainer(Mock(), nursery).show()
