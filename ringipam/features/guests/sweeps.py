@@ -39,7 +39,7 @@ class Sweeper:
         self._tracked: set[int] = set()
         """The addresses of leases that had connections at the start. Their guests may have ended before it."""
         self._ended: list[Lease] | None = None
-        """During a survey, the leases that have ended. It may miss their last connections."""
+        """During a scan, the leases that have ended. It may miss their last connections."""
         self._problem = ""
         self._is_idle = True
         self._is_stopped = False
@@ -102,11 +102,11 @@ class Sweeper:
     # ── the loop ─────────────────────────────────────────────────────────────────────────────────
 
     async def keep(self) -> None:
-        """Survey and sweep, until cancelled."""
+        """Scan and sweep, until cancelled."""
         try:
             while True:
                 self._news.take()
-                await self._survey()
+                await self._scan()
                 self._unswept.hurry(self._node.read(self._given_away) or [])
                 await self._sweep()
                 self._passed.set()
@@ -117,8 +117,8 @@ class Sweeper:
             self._is_stopped = True
             self._passed.set()
 
-    async def _survey(self) -> None:
-        ranges = self._unswept.next_survey(whole.range for whole in self._node.ranges)
+    async def _scan(self) -> None:
+        ranges = self._unswept.next_scan(whole.range for whole in self._node.ranges)
         if not ranges:
             return
         self._ended = []
@@ -128,7 +128,7 @@ class Sweeper:
             with suppress(OSError):  # the addresses stay doubtful, and their sweep reports the error
                 tracked = await in_worker(_tracked_in, ranges, abandon_on_cancel=True)
         if tracked is not None:
-            self._unswept.note_survey(ranges, tracked)
+            self._unswept.note_scan(ranges, tracked)
             if self._forwards:
                 self._node.read(lambda peer: self._note_left_over(peer, tracked))
         for lease in self._ended:

@@ -8,7 +8,7 @@ A stream from the outside keeps its entry alive, so it would reach every later h
 A *pod* is any container of CNI or Docker. Whoever gets a *due* address waits for a sweep. A *doubtful* address may be a
 stranger's, whose connections must stay.
 
-Nothing is stored. After a start every address is doubtful, until a *survey* of its range has found which addresses have
+Nothing is stored. After a start every address is doubtful, until a *scan* of its range has found which addresses have
 connections. Those that rest here become due. So do the free ones, but they are swept only for a new holder or owner.
 """
 
@@ -30,7 +30,7 @@ class Unswept:
         """Address → the time of its release, or infinity if it is not swept until somebody needs it."""
         self._doubtful = Intervals([ALL_ADDRESSES])
         self._urgent: set[int] = set()
-        self._surveyed: list[Range] = []
+        self._scanned: list[Range] = []
 
     @property
     def due(self) -> Collection[int]:
@@ -89,15 +89,15 @@ class Unswept:
             if not begun_s < self._due.get(address, inf) < inf:  # else it was released again during the sweep
                 self._due.pop(address, None)
 
-    # ── surveys ──────────────────────────────────────────────────────────────────────────────────
+    # ── scans ────────────────────────────────────────────────────────────────────────────────────
 
-    def next_survey(self, ranges: Iterable[Range]) -> list[Range]:
-        """Return the ranges to survey now. Each is returned once."""
-        new = difference(ranges, self._surveyed)
-        self._surveyed += new
+    def next_scan(self, ranges: Iterable[Range]) -> list[Range]:
+        """Return the ranges to scan now. Each is returned once."""
+        new = difference(ranges, self._scanned)
+        self._scanned += new
         return new
 
-    def note_survey(self, ranges: Iterable[Range], tracked: Iterable[int]) -> None:
+    def note_scan(self, ranges: Iterable[Range], tracked: Iterable[int]) -> None:
         """Only the `tracked` addresses of these ranges have connections."""
         for span in ranges:
             self._doubtful.discard(*span)
@@ -106,5 +106,5 @@ class Unswept:
         self._urgent = {address for address in self._urgent if address in self._due or address in self._doubtful}
 
     def note_left_over(self, address: int, now_s: float, *, is_resting: bool) -> None:
-        """The survey has found connections of an address that this host can issue."""
+        """The scan has found connections of an address that this host can issue."""
         self._due.setdefault(address, now_s if is_resting else inf)

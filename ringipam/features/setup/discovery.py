@@ -24,10 +24,10 @@ THREADS_MAX = 32
 AGAIN_S = 1.0
 
 
-class Survey:
+class Discovery:
     """Changes nothing, neither here nor on other hosts."""
 
-    def __init__(self, dialogue: Dialogue, config: Config, password: bytes | None) -> None:
+    def __init__(self, dialogue: Dialogue, config: Config, password: bytes | None = None) -> None:
         """`password` replaces the credentials of `config`. Raises RequestError if they cannot be used."""
         self._dialogue, self._config = dialogue, config
         self._answers: list[Answer] = []

@@ -23,7 +23,7 @@ from ringipam.features import FEATURES
 from ringipam.features.setup import checks, greetings, paths, routers, service, trial, tunnels
 from ringipam.features.setup.connections import Connections
 from ringipam.features.setup.dialogue import Dialogue
-from ringipam.features.setup.discovery import Survey
+from ringipam.features.setup.discovery import Discovery
 from ringipam.features.setup.files import CONFIG, PASSWORD, Record, Step, alone_as_root, digest
 from ringipam.features.setup.roles import Role, listed
 from ringipam.kernel.routes import may_change_routes
@@ -85,7 +85,7 @@ class _Setup:
         lacks_address = self._is_running and not options.no_wait and not _has_address()
         if not self._is_running:
             self._steps += service.preparations(self._record)
-        config, role, survey = self._configured() if os.path.lexists(CONFIG) else self._new()
+        config, role, discovery = self._configured() if os.path.lexists(CONFIG) else self._new()
         dialogue.warn(checks.firewall_warnings("tcp"))
         is_prepared = self._wants_tunnels or self._is_in_tunnels()
         connections = self._plan_the_start(role, with_tunnels=is_prepared)
@@ -109,7 +109,7 @@ class _Setup:
             "tunnels": None,
             **found,
             "connected": connections.connected,
-            "hosts": survey.hosts,
+            "hosts": discovery.hosts,
             "paths": [path._asdict() for path in tested],
             "warnings": dialogue.warnings,
         }
@@ -151,8 +151,8 @@ class _Setup:
                 status = daemon.status()
                 tested = check_paths(daemon, lease.at)
             apart = kept_apart(daemon)
-        told_otherwise = {FOUNDED_ALONE, *(path.detail for path in tested)}
-        dialogue.warn(text for text in status["warnings"] if text not in told_otherwise)
+        shown_elsewhere = {FOUNDED_ALONE, *(path.detail for path in tested)}
+        dialogue.warn(text for text in status["warnings"] if text not in shown_elsewhere)
         if options.tunnels and not in_tunnels and not any("--tunnels" in text for text in status["warnings"]):
             dialogue.warn([NO_TUNNELS if status["routes"] != "off" else NO_ROUTES])
         paths.tell(dialogue, tested, in_tunnels=in_tunnels)
@@ -220,7 +220,7 @@ class _Setup:
 
     # ── a host without a configuration ───────────────────────────────────────────────────────────
 
-    def _new(self) -> tuple[Config, Role, Survey]:
+    def _new(self) -> tuple[Config, Role, Discovery]:
         options, dialogue = self._options, self._dialogue
         if self._is_running:
             raise RequestError(
@@ -248,8 +248,8 @@ class _Setup:
         config = load_config(None, {"iprange": options.iprange, "peers": peers, "init": "observer", **named})
         self._as_given()  # before any question or wait
         password = self._password(is_first=not peers and not kept)
-        survey = Survey(dialogue, config, password)
-        role = survey.role(options.timeout) if kept is None else self._returning(kept, config, survey)
+        discovery = Discovery(dialogue, config, password)
+        role = discovery.role(options.timeout) if kept is None else self._returning(kept, config, discovery)
         try:
             self._as_given(role.ranges)
         except RequestError:  # its advice is for `launch`
@@ -270,7 +270,7 @@ class _Setup:
         self._record.config_sha256 = digest(text)
         self._record.has_settings = bool(self._given)
         self._steps.append(self._record.making("config", f"write {CONFIG}", partial(replace_file, CONFIG, text, 0o644)))
-        return config, role, survey
+        return config, role, discovery
 
     def _as_given(self, ranges: Sequence[Cidr] = ()) -> Config:
         """Return the options in `PASSED_ON` as the daemon reads them. Raises RequestError if it would not start."""
@@ -299,12 +299,12 @@ class _Setup:
             raise RequestError(f"{found}: {advice}")
         return name, Role("join", ranges, cluster)
 
-    def _returning(self, kept: Role, config: Config, survey: Survey) -> Role:
+    def _returning(self, kept: Role, config: Config, discovery: Discovery) -> Role:
         if not {*config.ranges} <= {*kept.ranges}:
             raise RequestError(f"the ring in {SYSTEM_DATA} manages {listed(kept.ranges)}: leave out --iprange")
         if not config.peers:
-            survey.hear_callers(can_join=True)
-        elif survey.role(self._options.timeout).cluster not in ("", kept.cluster):
+            discovery.hear_callers(can_join=True)
+        elif discovery.role(self._options.timeout).cluster not in ("", kept.cluster):
             advice = trial.for_data(_stored())
             raise RequestError(f"the data in {SYSTEM_DATA} is from another ring than that of the named hosts{advice}")
         return kept
@@ -337,7 +337,7 @@ class _Setup:
 
     # ── a host with a configuration ──────────────────────────────────────────────────────────────
 
-    def _configured(self) -> tuple[Config, Role, Survey]:
+    def _configured(self) -> tuple[Config, Role, Discovery]:
         config = load_config(CONFIG, {"data_dir": SYSTEM_DATA, "socket": SYSTEM_SOCKET})
         self._check_data_dir()
         if differences := ", ".join(self._differences(config)):
@@ -353,11 +353,11 @@ class _Setup:
         if not (self._is_running or (SYSTEM_DATA / DATABASE).exists()) and _begins_alone(config):
             self._check_first_start()
             self._dialogue.say(PLANS["first"].format(listed(config.ranges)))
-        survey = Survey(self._dialogue, replace(config, peers=tuple(_others(config.peers, config.advertise))), None)
-        survey.check_others()
+        discovery = Discovery(self._dialogue, replace(config, peers=tuple(_others(config.peers, config.advertise))))
+        discovery.check_others()
         if not (self._is_running or config.peers or config.init or config.listen or (SYSTEM_DATA / DATABASE).exists()):
-            survey.hear_callers(can_join=True)
-        return config, Role("configured", config.ranges), survey
+            discovery.hear_callers(can_join=True)
+        return config, Role("configured", config.ranges), discovery
 
     def _check_first_start(self) -> None:
         """A host that `setup` has started before had a ring, and the others need not call it any more."""

@@ -147,7 +147,7 @@ def test_a_host_sweeps_an_address_that_it_gives_to_another_host(lab):
     with udp_in(host.namespace, host.address) as sender:
         sender.sendto(b"", (ONLY, 5000))
     host.launch(other.endpoint)
-    host.start_guest("alice")  # it waits for the survey
+    host.start_guest("alice")  # it waits for the scan
     assert ONLY in tracked(host)
 
     other.client.claim("bob", f"{ONLY}/16")

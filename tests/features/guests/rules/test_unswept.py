@@ -16,9 +16,9 @@ def single(address: int) -> Range:
 
 @pytest.fixture
 def unswept() -> Unswept:
-    """After a survey that has found connections of 150."""
+    """After a scan that has found connections of 150."""
     unswept = Unswept()
-    unswept.note_survey(unswept.next_survey([WHOLE]), [150])
+    unswept.note_scan(unswept.next_scan([WHOLE]), [150])
     return unswept
 
 
@@ -48,7 +48,7 @@ def test_an_address_that_may_be_a_strangers_is_swept_only_for_a_guest_or_pod(uns
     unswept.note_other_release(Range(160, 170))
 
     assert unswept.next_sweep_s() == inf
-    for address in 150, 165, 999:  # found by the survey, released by another holder, and outside the ranges
+    for address in 150, 165, 999:  # found by the scan, released by another holder, and outside the ranges
         assert unswept.needed_for(single(address), is_wired=False) == set()
         assert unswept.needed_for(single(address), is_wired=True) == {address}
 
@@ -71,13 +71,13 @@ def test_a_container_that_gets_its_lease_again_keeps_its_connections(unswept: Un
     assert unswept.next_sweep(1000) == set()
 
 
-def test_a_survey_ends_the_wait_for_an_address_without_connections() -> None:
+def test_a_scan_ends_the_wait_for_an_address_without_connections() -> None:
     unswept = Unswept()
     unswept.hurry(unswept.needed_for(single(101), is_wired=True) | unswept.needed_for(single(150), is_wired=True))
 
-    unswept.note_survey(unswept.next_survey([WHOLE]), [150])
+    unswept.note_scan(unswept.next_scan([WHOLE]), [150])
 
-    assert (unswept.next_sweep(0), unswept.next_survey([WHOLE])) == ({150}, [])
+    assert (unswept.next_sweep(0), unswept.next_scan([WHOLE])) == ({150}, [])
 
 
 def test_an_address_that_is_released_again_during_its_sweep_stays_due(unswept: Unswept) -> None:
