@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 import trio
-from invariants import watch
+from invariants import add_invariants
 from msgspec import structs
 from world import PORT, Request, Violation, World, simulated
 
@@ -74,7 +74,7 @@ class History:
         self.world = world = World(rng.fork(), rng.between(2, 4), rng.pick(ADDRESS_RANGES), directory, nursery)
         self.names = list(world.hosts)
         self.address_range = world.hosts["h1"].config.ranges[0]
-        self.callers = watch(world)
+        self.callers = add_invariants(world)
         self._ids = 0
         self._configure()
         self.faults: list[Callable[[], object]] = [fault for fault in self._all_faults() if rng.chance(500)]

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 import trio
-from world import Host, Process, Request, Violation, Watcher, World
+from world import Host, Invariant, Process, Request, Violation, World
 
 from ringipam.api.leases import Allocate, ClaimAddress, Leased, LeaseList, Leases, Release
 from ringipam.core.durable import Change, PutConflict, PutLease, PutTokens
@@ -19,7 +19,7 @@ GRACE_S = 2.0
 """How long after its timeout an answer may arrive, to allow for a commit or two on a slow disk."""
 
 
-class NothingPossessedTwice(Watcher):
+class NothingPossessedTwice(Invariant):
     """No two hosts possess the same address, neither now nor if they were killed at this moment."""
 
     def __init__(self, world: World) -> None:
@@ -70,7 +70,7 @@ def _durably_possessed(host: Host) -> list[Range]:
     return list(owned)
 
 
-class NothingLeasedTwice(Watcher):
+class NothingLeasedTwice(Invariant):
     """No address has two leases on all disks together, and each host leases only what it possesses."""
 
     def __init__(self, world: World) -> None:
@@ -96,7 +96,7 @@ class NothingLeasedTwice(Watcher):
             raise Violation(f"{host.name} leased {lease.address}, which it does not possess")
 
 
-class CallersAreToldTheTruth(Watcher):
+class CallersAreToldTheTruth(Invariant):
     """Every lease in an answer is on the disk, answers are in time, and no two callers hold the same address.
 
     This is judged by requests, answers and disks alone.
@@ -175,7 +175,7 @@ class CallersAreToldTheTruth(Watcher):
                 raise Violation(f"{host} told {lease} and has lost it")
 
 
-def watch(world: World) -> CallersAreToldTheTruth:
+def add_invariants(world: World) -> CallersAreToldTheTruth:
     callers = CallersAreToldTheTruth(world)
-    world.watchers += [NothingPossessedTwice(world), NothingLeasedTwice(world), callers]
+    world.invariants += [NothingPossessedTwice(world), NothingLeasedTwice(world), callers]
     return callers

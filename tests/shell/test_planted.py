@@ -1,4 +1,4 @@
-"""The watchers of the real runtime find planted bugs. Each test breaks one property."""
+"""The invariants of the real runtime find planted bugs. Each test breaks one property."""
 
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
@@ -134,9 +134,9 @@ def contradicting(look: Callable[[World, Host, Host], None]) -> None:
 
 def test_a_range_possessed_twice() -> None:
     def look(world: World, one: Host, other: Host) -> None:
-        watcher = NothingPossessedTwice(world)
-        watcher.loaded(one)
-        watcher.loaded(other)
+        invariant = NothingPossessedTwice(world)
+        invariant.loaded(one)
+        invariant.loaded(other)
 
     with pytest.raises(ExceptionGroup) as error:
         contradicting(look)
@@ -145,11 +145,11 @@ def test_a_range_possessed_twice() -> None:
 
 def test_an_address_leased_twice() -> None:
     def look(world: World, one: Host, other: Host) -> None:
-        watcher = NothingLeasedTwice(world)
+        invariant = NothingLeasedTwice(world)
         for host in (one, other):
             put = PutLease(lease_of(host))
             host.disk.durable.apply(put)
-            watcher.committed(host, [put])
+            invariant.committed(host, [put])
 
     with pytest.raises(ExceptionGroup) as error:
         contradicting(look)

@@ -112,8 +112,8 @@ class Request:
     took_s: float = 0.0
 
 
-class Watcher:
-    """Observes a world. The world calls the methods that a subclass overrides."""
+class Invariant:
+    """Checks one property of a world. The world calls the methods that a subclass overrides."""
 
     def stepped(self, life: Process, effects: Sequence[Effect]) -> None: ...
 
@@ -296,9 +296,9 @@ class World:
         self.nursery = nursery
         self.features: Sequence[Feature] = ()
         self.marks: Counter[str] = Counter()
-        self.watchers: list[Watcher] = []
+        self.invariants: list[Invariant] = []
         self.violations: list[str] = []
-        """Violations that watchers found. If they were raised there, the runtime would take them for a failure of the
+        """Violations that invariants found. If they were raised there, the runtime would take them for a failure of the
         disk or peer."""
         self.requests: list[Request] = []
         self.hosts: dict[str, Host] = {}
@@ -461,9 +461,9 @@ class World:
         self._tell("loaded", host)
 
     def _tell(self, what: str, *arguments: object) -> None:
-        for watcher in self.watchers:
+        for invariant in self.invariants:
             try:
-                getattr(watcher, what)(*arguments)
+                getattr(invariant, what)(*arguments)
             except Violation as violation:
                 self.violations.append(f"at {trio.current_time():.3f} s: {violation}")
 
