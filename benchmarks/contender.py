@@ -40,11 +40,11 @@ class WorkerContender(Contender):
 
     def _phase(self, verb: str, seconds: float) -> dict[str, float]:
         before = None if self._server is None else cpu_s(self._server)
-        told = self._worker.ask({"verb": verb, "callers": self._callers, "seconds": seconds})
-        spent = told["cpu_s"] if before is None or self._server is None else cpu_s(self._server) - before
-        figures = timed([us / 1e3 for us in told["us"]], told["seconds"], spent)
+        measured = self._worker.ask({"verb": verb, "callers": self._callers, "seconds": seconds})
+        spent = measured["cpu_s"] if before is None or self._server is None else cpu_s(self._server) - before
+        figures = timed([us / 1e3 for us in measured["us"]], measured["seconds"], spent)
         if self._server is not None:
-            figures["load_percent"] = round(told["cpu_s"] / told["seconds"] * 100, 1)
+            figures["load_percent"] = round(measured["cpu_s"] / measured["seconds"] * 100, 1)
         return figures
 
 

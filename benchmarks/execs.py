@@ -84,6 +84,6 @@ def churn(plugin: Plugin, caller: str, containers: int, per_second: float, lifet
 
 
 if __name__ == "__main__":
-    told = json.load(sys.stdin)
+    task = json.load(sys.stdin)
     tasks: dict[str, Any] = {"in_turns": in_turns, "starts": starts, "churn": churn}
-    json.dump(tasks[told.pop("do")](**told), sys.stdout)
+    json.dump(tasks[task.pop("do")](**task), sys.stdout)

@@ -88,8 +88,8 @@ def look(directory: Path, profiler: str, callers: int, seconds: float) -> tuple[
 
 def load(worker: Worker, callers: int, seconds: float) -> int:
     """Send requests for this time, half of it for each verb. Returns their number."""
-    told = [worker.ask({"verb": verb, "callers": callers, "seconds": seconds / 2}) for verb in VERBS]
-    return sum(len(answer["us"]) for answer in told)
+    answers = [worker.ask({"verb": verb, "callers": callers, "seconds": seconds / 2}) for verb in VERBS]
+    return sum(len(answer["us"]) for answer in answers)
 
 
 def by_part(stacks: Iterable[str]) -> Mapping[str, float]:

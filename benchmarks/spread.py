@@ -74,6 +74,7 @@ class Found:
     """Messages per second that one host sends."""
     rest_bytes_s: float = 0.0
     told: list[SpreadTimes] = field(default_factory=list)
+    """The times of each change. The name is a field of `--json`."""
     change_messages: float = 0.0
     """Messages per change and host, in addition to those at rest."""
     change_bytes: float = 0.0
@@ -87,7 +88,7 @@ class Found:
 
     @property
     def slowest(self) -> float:
-        return max(told.all_rounds for told in self.told)
+        return max(times.all_rounds for times in self.told)
 
 
 class Arrivals(Checker):
@@ -164,11 +165,11 @@ class Spread:
             world.run_for(STEP_MS)
         assert isinstance(request.answer, Leased), request
         world.run_for(QUIET_MS)
-        found.told.append(self._told())
+        found.told.append(self._spread_times())
         self._say(f"change {number + 1} of {changes}: {found.told[-1]}")
         return self._traffic.count_anew(), world.loop.now - since
 
-    def _told(self) -> SpreadTimes:
+    def _spread_times(self) -> SpreadTimes:
         times = sorted(self._arrivals.at_ms.values())
         round_ms = next(iter(self.world.hosts.values())).settings.rumour_ms
         at = [times[min(len(times) - 1, len(times) * share // 100)] for share in (50, 99, 100)]
@@ -203,7 +204,7 @@ def lines(systems: Sequence[Found]) -> Iterator[str]:
     yield "|---" * 7 + "|"
     for found in systems:
         rounds = " / ".join(
-            f"{median(getattr(told, name) for told in found.told):.1f}"
+            f"{median(getattr(times, name) for times in found.told):.1f}"
             for name in ("half_rounds", "most_rounds", "all_rounds")
         )
         yield (

@@ -30,7 +30,7 @@ class KnowsForks(Protocol):
 _hidden: WeakSet[HasDescriptor] = WeakSet()
 _hidden_numbers: set[int] = set()
 _kept: WeakSet[object] = WeakSet()
-_told: WeakSet[KnowsForks] = WeakSet()
+_listeners: WeakSet[KnowsForks] = WeakSet()
 
 
 def hide_from_children[D: HasDescriptor](opened: D) -> D:
@@ -57,11 +57,11 @@ def keep_in_children(owner: object) -> None:
 
 def tell_of_forks(listener: KnowsForks) -> None:
     """For a hot path, which then needs no check of its own."""
-    _told.add(listener)
+    _listeners.add(listener)
 
 
 def _after_fork() -> None:
-    for listener in _told:
+    for listener in _listeners:
         listener._forked()
     for owner in _kept:
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(owner))  # a list would be freed when the interpreter ends
@@ -78,7 +78,7 @@ def _after_fork() -> None:
     _hidden.clear()
     _hidden_numbers.clear()
     _kept.clear()
-    _told.clear()
+    _listeners.clear()
 
 
 def _leave_event_loops(descriptors: set[int]) -> None:

@@ -46,8 +46,8 @@ class Plugged(Contender):
         samples = max(2, round(seconds / self._pair_s))
         task = {"do": "in_turns", "plugins": {"it": self._plugin}, "samples": samples}
         begin = time.perf_counter()
-        told = launch([{**task, "caller": f"c{number}"} for number in range(self._callers)])
+        results = launch([{**task, "caller": f"c{number}"} for number in range(self._callers)])
         took = time.perf_counter() - begin
-        times = {verb: [ms for caller in told for ms in caller["it"][verb]] for verb in VERBS}
+        times = {verb: [ms for caller in results for ms in caller["it"][verb]] for verb in VERBS}
         self._pair_s = sum(map(sum, times.values())) / self._callers / samples / 1e3
         return {verb: timed(of_verb, took) for verb, of_verb in times.items()}

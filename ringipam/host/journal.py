@@ -73,15 +73,15 @@ class Limit(logging.Filter):
 
     def take_summaries(self, *, all_of_them: bool = False) -> list[logging.LogRecord]:
         """End the windows that are over, or all of them, and return a summary of the lines that were left out."""
-        told = []
+        summaries = []
         for kind, window in list(self._windows.items()):
             if all_of_them or self._now_s() >= window.ends_s:
                 del self._windows[kind]
                 if window.left_out:
                     last = window.last
                     text = f"{window.left_out} similar lines were left out, the last one was: {last.getMessage()}"
-                    told.append(logging.LogRecord(last.name, last.levelno, "", 0, text, None, None))
-        return told
+                    summaries.append(logging.LogRecord(last.name, last.levelno, "", 0, text, None, None))
+        return summaries
 
 
 class RecentLines(logging.Handler):

@@ -84,7 +84,7 @@ class Surroundings:
         self._only_parents: set[tuple[Cidr, int]] = set()
         """Those in which this host has no address. No neighbour shows there whether the switch forwards already."""
         self._kept: frozenset[int] = frozenset()
-        self._told: frozenset[int] = frozenset()
+        self._reported_own: frozenset[int] = frozenset()
         """The addresses that the core knows as this host's own."""
         self._news = Watch()
         self._has_new = False
@@ -155,7 +155,7 @@ class Surroundings:
             while True:
                 await trio.lowlevel.wait_readable(added.fileno())
                 found = added.read()
-                new = {present.interface.address for present in found or () if not present.tag} - self._told
+                new = {present.interface.address for present in found or () if not present.tag} - self._reported_own
                 if found is None or any(map(_is_global, new)):
                     self._has_new = True
                     self._news.wake()
@@ -232,7 +232,7 @@ class Surroundings:
         there = self._table.read()
         needs = self._needs(there)
         self._has_new = False
-        self._told = frozenset(address for address, use in needs.items() if use == OWN)
+        self._reported_own = frozenset(address for address, use in needs.items() if use == OWN)
         bridges: dict[int, list[Cidr]] = {}
         for network, link in near:
             if self._is_inner(link):

@@ -16,13 +16,13 @@ from ringipam.kernel.netlink import (
     Changes,
     Netlink,
     attribute,
-    attributes,
     family_number,
     ignoring,
     messages,
     number_in,
     pack_address,
     read_address,
+    read_attributes,
 )
 from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_interface
 
@@ -109,17 +109,17 @@ def addresses_in_namespace(netlink: Netlink, netns_id: int) -> set[int]:
     """Return none if the namespace has ended, or may not be read."""
     with ignoring(errno.EINVAL, errno.EACCES, errno.EPERM):
         entries = netlink.ask(GET_ADDRESS, bytes(HEAD.size) + attribute(TARGET, netns_id), DUMP)
-        return {_read(entry).interface.address for entry in entries if TARGET in attributes(entry, HEAD.size)}
+        return {_read(entry).interface.address for entry in entries if TARGET in read_attributes(entry, HEAD.size)}
     return set()
 
 
 def _read(entry: bytes) -> Present:
     _, length, flags, _, device = HEAD.unpack_from(entry)
-    told = attributes(entry, HEAD.size)
+    attributes = read_attributes(entry, HEAD.size)
     # IPv6 has no LOCAL. On a point-to-point link with IPv4, ADDRESS is the other end's.
-    interface = Interface(device, read_address(told[LOCAL if LOCAL in told else ADDRESS]), length)
-    tag = number_in(told, TAG)
-    return Present(interface, number_in(told, FLAGS) or flags, tag if tag in (VIRTUAL, SPARE) else 0)
+    interface = Interface(device, read_address(attributes[LOCAL if LOCAL in attributes else ADDRESS]), length)
+    tag = number_in(attributes, TAG)
+    return Present(interface, number_in(attributes, FLAGS) or flags, tag if tag in (VIRTUAL, SPARE) else 0)
 
 
 class NewAddresses(Changes):

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import NamedTuple, override
 
 from ringipam.kernel import links, routes
-from ringipam.kernel.netlink import DUMP, INTERFACES, ROUTES, Changes, Netlink, attributes, messages, number_in
+from ringipam.kernel.netlink import DUMP, INTERFACES, ROUTES, Changes, Netlink, messages, number_in, read_attributes
 
 KINDS = "veth", "netkit", "bridge"
 """The kinds of interfaces by which the packets of containers arrive."""
@@ -75,11 +75,11 @@ def _exits_of(entry: bytes) -> Iterator[int]:
     _, length, _, _, table, _, _, kind, _ = routes.HEAD.unpack_from(entry)
     if kind != routes.UNICAST or (length and table == routes.MAIN):
         return
-    told = attributes(entry, routes.HEAD.size)
-    if length and told.keys().isdisjoint((routes.GATEWAY, routes.VIA, routes.HOPS)):
+    attributes = read_attributes(entry, routes.HEAD.size)
+    if length and attributes.keys().isdisjoint((routes.GATEWAY, routes.VIA, routes.HOPS)):
         return
-    yield number_in(told, routes.DEVICE)
-    hops = told.get(routes.HOPS, b"")
+    yield number_in(attributes, routes.DEVICE)
+    hops = attributes.get(routes.HOPS, b"")
     while hops:
         size, _, _, device = routes.HOP.unpack_from(hops)
         yield device

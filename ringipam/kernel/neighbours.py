@@ -9,10 +9,10 @@ from ringipam.kernel.netlink import (
     REPLACE,
     Netlink,
     attribute,
-    attributes,
     family_number,
     pack_address,
     read_address,
+    read_attributes,
 )
 
 NEW_NEIGHBOUR = 28
@@ -33,9 +33,9 @@ def neighbours(netlink: Netlink, device: int) -> dict[int, bytes]:
     """Return the hosts on the network of a device: IP → MAC address."""
     found = {}
     for entry in netlink.ask(GET_NEIGHBOURS, bytes(HEAD.size) + attribute(DEVICE, device), DUMP):
-        told = attributes(entry, HEAD.size)
-        if HEAD.unpack_from(entry)[2] & KNOWN and len(told.get(LINK_ADDRESS, b"")) == 6:
-            found[read_address(told[DESTINATION])] = told[LINK_ADDRESS]
+        attributes = read_attributes(entry, HEAD.size)
+        if HEAD.unpack_from(entry)[2] & KNOWN and len(attributes.get(LINK_ADDRESS, b"")) == 6:
+            found[read_address(attributes[DESTINATION])] = attributes[LINK_ADDRESS]
     return found
 
 
@@ -49,4 +49,4 @@ def pin(netlink: Netlink, device: int, address: int, mac: bytes) -> None:
 def behind(netlink: Netlink, port: int) -> set[bytes]:
     """Return the MAC addresses that a bridge has heard on one of its ports since that came up."""
     entries = netlink.ask(GET_NEIGHBOURS, HEAD.pack(socket.AF_BRIDGE, port, 0, 0, 0), DUMP)
-    return {attributes(entry, HEAD.size)[LINK_ADDRESS] for entry in entries if HEAD.unpack_from(entry)[2] & KNOWN}
+    return {read_attributes(entry, HEAD.size)[LINK_ADDRESS] for entry in entries if HEAD.unpack_from(entry)[2] & KNOWN}

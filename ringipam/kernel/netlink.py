@@ -193,7 +193,7 @@ def nested(kind: int, value: bytes) -> bytes:
     return attribute(kind | NESTED, value)
 
 
-def attributes(data: bytes, at: int) -> dict[int, bytes]:
+def read_attributes(data: bytes, at: int) -> dict[int, bytes]:
     """Return the attributes that begin at `at`, by type."""
     return dict(each_attribute(data, at))
 
@@ -206,9 +206,9 @@ def each_attribute(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
         at += _aligned(length)
 
 
-def number_in(told: dict[int, bytes], kind: int) -> int:
+def number_in(attributes: dict[int, bytes], kind: int) -> int:
     """Return the number in one of these attributes, or 0 if it is missing."""
-    return int.from_bytes(told.get(kind, b""), sys.byteorder)
+    return int.from_bytes(attributes.get(kind, b""), sys.byteorder)
 
 
 def pack_address(address: int) -> bytes:

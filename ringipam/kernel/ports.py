@@ -20,11 +20,11 @@ from ringipam.kernel.netlink import (
     Changes,
     Netlink,
     attribute,
-    attributes,
     each_attribute,
     ignoring,
     messages,
     nested,
+    read_attributes,
 )
 from ringipam.model.address import address_text, parse_address, to_address
 from ringipam.model.guests import Port
@@ -77,7 +77,7 @@ def claimant(netlink: Netlink, port: Port) -> tuple[int, str] | None:
     """Return the number and the name of the link that has a port."""
     with ignoring(errno.ENODEV):
         (entry,) = netlink.ask(links.GET_LINK, bytes(links.HEAD.size) + _name(claim_of(port)))
-        name = attributes(entry, links.HEAD.size)[links.NAME]
+        name = read_attributes(entry, links.HEAD.size)[links.NAME]
         return links.HEAD.unpack_from(entry)[2], name.rstrip(b"\0").decode(errors="replace")
     return None
 
@@ -100,7 +100,7 @@ def _name(name: str) -> bytes:
 
 
 def _names_in(entry: bytes) -> list[str]:
-    properties = attributes(entry, links.HEAD.size).get(PROPERTIES, b"")
+    properties = read_attributes(entry, links.HEAD.size).get(PROPERTIES, b"")
     return [name.rstrip(b"\0").decode(errors="replace") for _, name in each_attribute(properties)]
 
 

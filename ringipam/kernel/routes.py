@@ -21,13 +21,13 @@ from ringipam.kernel.netlink import (
     Changes,
     Netlink,
     attribute,
-    attributes,
     family_number,
     ignoring,
     messages,
     number_in,
     pack_address,
     read_address,
+    read_attributes,
 )
 from ringipam.model.address import IPV4, Cidr, Range, family_of, parse_address, parse_cidr
 
@@ -219,18 +219,18 @@ class RouteChanges(Changes):
 
 def _read(entry: bytes) -> Route:
     family, length, _, _, _, owner, _, kind, _ = HEAD.unpack_from(entry)
-    told = attributes(entry, HEAD.size)
-    if DESTINATION in told:
-        start = read_address(told[DESTINATION])
+    attributes = read_attributes(entry, HEAD.size)
+    if DESTINATION in attributes:
+        start = read_address(attributes[DESTINATION])
     elif family == socket.AF_INET:
         start = IPV4
     else:
         start = 0
-    device = 0 if kind == UNREACHABLE else number_in(told, DEVICE)
-    if hops := told.get(HOPS):
+    device = 0 if kind == UNREACHABLE else number_in(attributes, DEVICE)
+    if hops := attributes.get(HOPS):
         size, _, _, device = HOP.unpack_from(hops)
-        told |= attributes(hops[:size], HOP.size)
-    return Route(Cidr(start, length), device, _gateway(told), owner, number_in(told, PRIORITY))
+        attributes |= read_attributes(hops[:size], HOP.size)
+    return Route(Cidr(start, length), device, _gateway(attributes), owner, number_in(attributes, PRIORITY))
 
 
 def put_route(netlink: Netlink, route: Route, *, is_tunnelled: bool = False) -> None:
@@ -323,9 +323,9 @@ def way_to(netlink: Netlink, address: int) -> Way | None:
     """Return how the kernel reaches an address, or None if it does not."""
     with ignoring(*REFUSED):
         for entry in _find(netlink, address):
-            told = attributes(entry, HEAD.size)
-            source = read_address(told[SOURCE]) if SOURCE in told else None
-            return Way(number_in(told, DEVICE), _gateway(told), source, HEAD.unpack_from(entry)[7] == LOCAL)
+            attributes = read_attributes(entry, HEAD.size)
+            source = read_address(attributes[SOURCE]) if SOURCE in attributes else None
+            return Way(number_in(attributes, DEVICE), _gateway(attributes), source, HEAD.unpack_from(entry)[7] == LOCAL)
     return None
 
 
@@ -339,7 +339,7 @@ def forwarding_route(netlink: Netlink, source: int, device: int, target: int) ->
     with ignoring(*REFUSED, errno.ENETUNREACH, errno.EXDEV):  # the last is from `rp_filter`
         for entry in netlink.ask(GET_ROUTE, head + packet):
             if HEAD.unpack_from(entry)[7] in (UNICAST, LOCAL):
-                return number_in(attributes(entry, HEAD.size), TABLE), _read(entry)
+                return number_in(read_attributes(entry, HEAD.size), TABLE), _read(entry)
     return None
 
 
@@ -348,9 +348,9 @@ def mtu_towards(netlink: Netlink, address: int) -> int | None:
     with ignoring(*REFUSED):
         for entry in _find(netlink, address):
             if HEAD.unpack_from(entry)[7] == UNICAST:
-                told = attributes(entry, HEAD.size)
-                of_link = mtu_of(netlink, number_in(told, DEVICE))
-                return min(of_link, number_in(attributes(told.get(METRICS, b""), 0), MTU) or of_link)
+                attributes = read_attributes(entry, HEAD.size)
+                of_link = mtu_of(netlink, number_in(attributes, DEVICE))
+                return min(of_link, number_in(read_attributes(attributes.get(METRICS, b""), 0), MTU) or of_link)
     return None
 
 
@@ -369,7 +369,7 @@ def _body(route: Route, scope: int, kind: int) -> bytes:
     return head + attribute(DESTINATION, pack_address(start)) + attribute(PRIORITY, route.metric)
 
 
-def _gateway(told: dict[int, bytes]) -> int | None:
-    if GATEWAY in told:
-        return read_address(told[GATEWAY])
-    return read_address(told[VIA][2:]) if VIA in told else None
+def _gateway(attributes: dict[int, bytes]) -> int | None:
+    if GATEWAY in attributes:
+        return read_address(attributes[GATEWAY])
+    return read_address(attributes[VIA][2:]) if VIA in attributes else None

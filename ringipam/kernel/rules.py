@@ -3,7 +3,7 @@
 import struct
 from typing import NamedTuple
 
-from ringipam.kernel.netlink import DUMP, Netlink, attributes, family_number, number_in, read_address
+from ringipam.kernel.netlink import DUMP, Netlink, family_number, number_in, read_address, read_attributes
 from ringipam.model.address import Cidr
 
 GET_RULE = 34
@@ -36,10 +36,10 @@ def rules_for(netlink: Netlink, source: int, target: int) -> list[Rule]:
     found = []
     for entry in netlink.ask(GET_RULE, HEAD.pack(family_number(target), 0, 0, 0, 0, 0, 0), DUMP):
         _, target_length, source_length, _, _, action, flags = HEAD.unpack_from(entry)
-        told = attributes(entry, HEAD.size)
-        rule = Rule(number_in(told, PRIORITY), number_in(told, TABLE) if action == LOOKUP else 0)
+        attributes = read_attributes(entry, HEAD.size)
+        rule = Rule(number_in(attributes, PRIORITY), number_in(attributes, TABLE) if action == LOOKUP else 0)
         may_match = flags & INVERT or all(
-            kind not in told or address in Cidr(read_address(told[kind]), length).range
+            kind not in attributes or address in Cidr(read_address(attributes[kind]), length).range
             for kind, length, address in ((SOURCE, source_length, source), (DESTINATION, target_length, target))
         )
         if may_match and action in (LOOKUP, BLACKHOLE, UNREACHABLE, PROHIBIT) and rule.table not in USUAL_TABLES:

@@ -5,7 +5,7 @@ import fcntl
 import struct
 
 from ringipam.kernel.links import ETHERNET
-from ringipam.kernel.netlink import attributes, number_in
+from ringipam.kernel.netlink import number_in, read_attributes
 from ringipam.model.guests import Tap
 
 TUNSETIFF = 0x400454CA
@@ -20,9 +20,9 @@ OWNER_ATTRIBUTE, MULTI_QUEUE_ATTRIBUTE = 1, 7
 
 def read_tap(settings: bytes) -> Tap:
     """Read the settings that netlink tells of a link of the kind `tun`."""
-    told = attributes(settings, 0)
-    owner = number_in(told, OWNER_ATTRIBUTE) if OWNER_ATTRIBUTE in told else None
-    return Tap(owner, bool(number_in(told, MULTI_QUEUE_ATTRIBUTE)))
+    attributes = read_attributes(settings, 0)
+    owner = number_in(attributes, OWNER_ATTRIBUTE) if OWNER_ATTRIBUTE in attributes else None
+    return Tap(owner, bool(number_in(attributes, MULTI_QUEUE_ATTRIBUTE)))
 
 
 def add_tap(name: str, mac: bytes, owner: int, *, is_multi_queue: bool) -> None:

@@ -27,7 +27,6 @@ from ringipam.kernel.netlink import (
     DUMP,
     Netlink,
     attribute,
-    attributes,
     each_attribute,
     family_number,
     ignoring,
@@ -35,6 +34,7 @@ from ringipam.kernel.netlink import (
     number_in,
     pack_address,
     read_address,
+    read_attributes,
 )
 from ringipam.model.address import Cidr, address_text, family_of, parse_address, parse_cidr
 from ringipam.model.hostport import format_endpoint, parse_endpoint
@@ -198,11 +198,11 @@ class _InKernel(Device):
         port = 0
         peers: dict[bytes, Peer] = {}
         for answer in self._ask(GET_DEVICE, [b""], DUMP):  # a peer can go on in the next answer
-            told = attributes(answer, 4)
-            key = told.get(PUBLIC_KEY, key)
-            port = number_in(told, PORT) or port
-            for _, entry in each_attribute(told.get(PEERS, b"")):
-                of_peer = attributes(entry, 0)
+            attributes = read_attributes(answer, 4)
+            key = attributes.get(PUBLIC_KEY, key)
+            port = number_in(attributes, PORT) or port
+            for _, entry in each_attribute(attributes.get(PEERS, b"")):
+                of_peer = read_attributes(entry, 0)
                 peer = peers.setdefault(of_peer[KEY], Peer())
                 if HANDSHAKE in of_peer:
                     peer.handshake_s = struct.unpack_from("=q", of_peer[HANDSHAKE])[0]
@@ -232,11 +232,11 @@ class _InKernel(Device):
 
 
 @lru_cache(maxsize=16_384)
-def _read_prefix(told: bytes | str) -> Cidr:
+def _read_prefix(prefix: bytes | str) -> Cidr:
     """The interface is read every few seconds, and its prefixes are mostly the same."""
-    if isinstance(told, str):
-        return parse_cidr(told)
-    of_prefix = attributes(told, 0)
+    if isinstance(prefix, str):
+        return parse_cidr(prefix)
+    of_prefix = read_attributes(prefix, 0)
     return Cidr(read_address(of_prefix[ADDRESS]), of_prefix[LENGTH][0])
 
 
@@ -247,7 +247,7 @@ def _head(command: int) -> bytes:
 
 def _family(generic: Netlink) -> int:
     (answer,) = generic.ask(CONTROL, _head(GET_FAMILY) + attribute(FAMILY_NAME, b"wireguard\0"))
-    return number_in(attributes(answer, 4), FAMILY_ID)
+    return number_in(read_attributes(answer, 4), FAMILY_ID)
 
 
 def _packed(change: Change) -> Iterator[bytes]:

@@ -85,7 +85,7 @@ def test_a_change_that_a_simulated_host_makes_is_followed_to_the_last_one() -> N
     system = Spread(12, 40).complete(changes=2)
 
     assert len(system.told) == 2
-    assert all(0 < told.half_rounds <= told.most_rounds <= told.all_rounds for told in system.told)
+    assert all(0 < times.half_rounds <= times.most_rounds <= times.all_rounds for times in system.told)
     assert system.rest_bytes_s > 0
     assert system.change_messages > 1, "everybody was told"
     assert system.whole_lists

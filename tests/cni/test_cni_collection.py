@@ -114,11 +114,11 @@ async def test_gc_keeps_a_lease_whose_container_may_run_in_another_namespace_tha
     """It was returned without CNI. A lease whose replicas name different namespaces gets the same label."""
     await cni("ADD", container="c1")
     (added,) = await cni.leases()
-    told = await cni.node.allocate("c1", str(added.subnet))
+    allocated = await cni.node.allocate("c1", str(added.subnet))
 
     await collect(cni, **{"cni.dev/valid-attachments": []})
 
-    assert await cni.leases() == [told]
+    assert await cni.leases() == [allocated]
     await cni("DEL", container="c1")
     assert await cni.leases() == []
 

@@ -121,8 +121,8 @@ async def test_where_no_subnet_is_named_all_ranges_of_the_usual_family_are_used(
         got = [(await cni("ADD", conf(ipam={}), container=f"c{number}")).address for number in range(7)]
 
         assert got == [*(f"10.1.0.{number}/29" for number in range(1, 7)), "10.2.0.1/24"]
-        told = {"ips": [{"address": got[6]}]}
-        assert (await cni("CHECK", conf(ipam={}, prevResult=told), container="c6")).done
+        previous = {"ips": [{"address": got[6]}]}
+        assert (await cni("CHECK", conf(ipam={}, prevResult=previous), container="c6")).done
         assert (await cni("STATUS", conf("1.1.0", ipam={}))).done
 
 

@@ -322,10 +322,10 @@ async def test_a_runtime_that_hangs_up_leaves_no_address(cni: Host) -> None:
 
 async def test_check_accepts_the_result_of_add_and_addresses_of_other_plugins(cni: Host) -> None:
     """CHECK succeeds with the result of ADD, also if other plugins added addresses to it."""
-    told = (await cni("ADD", conf(ipam=TWO))).json
-    told["ips"].append({"address": "192.168.7.7/24"})
+    result = (await cni("ADD", conf(ipam=TWO))).json
+    result["ips"].append({"address": "192.168.7.7/24"})
 
-    assert (await cni("CHECK", conf(ipam=TWO, prevResult=told))).done
+    assert (await cni("CHECK", conf(ipam=TWO, prevResult=result))).done
 
 
 async def test_check_on_an_empty_disk_that_a_ring_may_still_find_is_11(tmp_path: Path) -> None:
@@ -334,10 +334,10 @@ async def test_check_on_an_empty_disk_that_a_ring_may_still_find_is_11(tmp_path:
 
 
 async def test_check_of_an_unknown_attachment_is_3(cni: Host) -> None:
-    told = (await cni("ADD")).json
+    result = (await cni("ADD")).json
     await cni("DEL")
 
-    assert (await cni("CHECK", conf(prevResult=told))).number == 3
+    assert (await cni("CHECK", conf(prevResult=result))).number == 3
 
 
 @pytest.mark.parametrize("ips", [[], [{"address": "10.1.2.77/24"}], [{"address": "10.1.2.2/24"}]])
@@ -349,10 +349,10 @@ async def test_check_finds_what_prevresult_has_too_little_or_too_much(cni: Host,
 
 
 async def test_check_finds_an_address_that_is_not_held(cni: Host) -> None:
-    told = (await cni("ADD")).json
-    told["ips"].append({"address": "10.1.2.99/24"})
+    result = (await cni("ADD")).json
+    result["ips"].append({"address": "10.1.2.99/24"})
 
-    said = await cni("CHECK", conf(prevResult=told))
+    said = await cni("CHECK", conf(prevResult=result))
 
     assert said.number == 100
     assert "10.1.2.99" in said.message

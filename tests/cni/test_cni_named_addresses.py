@@ -113,10 +113,10 @@ async def test_an_add_after_the_ranges_changed_gets_new_addresses_and_releases_t
 ) -> None:
     await cni("ADD", conf(ipam=before))
 
-    told = (await cni("ADD")).json
+    result = (await cni("ADD")).json
 
     assert await cni.addresses() == ["10.1.2.2"]
-    assert (await cni("CHECK", conf(prevResult=told))).done
+    assert (await cni("CHECK", conf(prevResult=result))).done
 
 
 # ── gateways on the host ──────────────────────────────────────────────────────────────────────────

@@ -50,9 +50,9 @@ async def test_a_lease_that_was_asked_for_without_cni_is_kept(tmp_path: Path) ->
     async with open_host(tmp_path) as cni:
         await cni("ADD", conf(ipam=TWO), container="c1")
     async with open_host(tmp_path, boot="boot-2") as cni:
-        told = await cni.node.allocate("c1", "10.1.2.0/24")
+        allocated = await cni.node.allocate("c1", "10.1.2.0/24")
         assert len(await cni.reaper().check()) == 1
-        assert await cni.leases() == [told]
+        assert await cni.leases() == [allocated]
 
 
 async def test_runtimes_have_time_to_add_again(tmp_path: Path) -> None:

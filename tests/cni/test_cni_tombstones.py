@@ -111,9 +111,9 @@ async def test_a_broken_tombstone_is_put_away_and_logged_once(
     for _ in range(3):
         assert (await cni("ADD")).done
 
-    told = [record for record in caplog.records if record.levelno >= logging.WARNING]
-    assert len(told) == 1
-    assert "broken-del-1" in told[0].getMessage()
+    warned = [record for record in caplog.records if record.levelno >= logging.WARNING]
+    assert len(warned) == 1
+    assert "broken-del-1" in warned[0].getMessage()
     assert os.listdir(cni.directory) == ["broken-del-1"]
     assert len(await cni.leases()) == 1
 

@@ -40,11 +40,11 @@ class Program:
     def start(
         self, command: str | None, env: Mapping[str | bytes, str | bytes] | None = None
     ) -> subprocess.Popen[bytes]:
-        told: dict[str | bytes, str | bytes] = {"PATH": "/nowhere", **(env or {})}
+        variables: dict[str | bytes, str | bytes] = {"PATH": "/nowhere", **(env or {})}
         if command is not None:
-            told["CNI_COMMAND"] = command
+            variables["CNI_COMMAND"] = command
         pipe = subprocess.PIPE
-        return subprocess.Popen([self.path], env=told, stdin=pipe, stdout=pipe, stderr=pipe)
+        return subprocess.Popen([self.path], env=variables, stdin=pipe, stdout=pipe, stderr=pipe)
 
     def call(
         self, command: str | None, stdin: bytes = CONFIG, env: Mapping[str | bytes, str | bytes] | None = None

@@ -442,8 +442,8 @@ def test_many_at_once_each_get_their_own_answer(program: Program) -> None:
         processes = [program.start("ADD", {"CNI_CONTAINERID": str(number)}) for number in range(16)]
         outs = [finish(process).out for process in processes]
 
-    told = {json.loads(out)["number"]: number for number, out in enumerate(outs)}
-    assert {at: int(one.variables[b"CNI_CONTAINERID"]) for at, one in enumerate(asked)} == told
+    caller_of = {json.loads(out)["number"]: number for number, out in enumerate(outs)}
+    assert {at: int(one.variables[b"CNI_CONTAINERID"]) for at, one in enumerate(asked)} == caller_of
 
 
 @pytest.mark.slow

@@ -145,8 +145,8 @@ def test_without_options_the_defaults_of_the_daemon_are_built_in(
 ) -> None:
     install("--socket", "/run/ringipam/ringipam.sock")
 
-    told = json.loads(install("--json", "--socket", "/run/ringipam/ringipam.sock").out)
-    assert (told["socket"], told["cni_dir"]) == ("/run/ringipam/ringipam.sock", "/var/lib/ringipam/cni")
+    report = json.loads(install("--json", "--socket", "/run/ringipam/ringipam.sock").out)
+    assert (report["socket"], report["cni_dir"]) == ("/run/ringipam/ringipam.sock", "/var/lib/ringipam/cni")
     assert (tmp_path / "bin/ringipam").read_bytes() == compiled.read_bytes(), "the program as it is built has them too"
 
 

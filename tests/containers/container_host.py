@@ -121,7 +121,7 @@ class Host:
         self.rng = rng
         self.kernel = Kernel()
         self.marks: Counter[str] = Counter()
-        self.told: list[str] = []
+        self.story: list[str] = []
         """All events, in order."""
         self.uses: dict[str, Use] = {}
         """The use of each address, by every container that is running or about to start."""
@@ -155,7 +155,7 @@ class Host:
         self.note(what)
 
     def note(self, what: str) -> None:
-        self.told.append(f"{trio.current_time():.3f} {what}")
+        self.story.append(f"{trio.current_time():.3f} {what}")
         logger.info("%s", what)
 
     # ── the rule ─────────────────────────────────────────────────────────────────────────────────

@@ -86,8 +86,8 @@ class Cni(Runtime):
                 await self.live()
                 kernel.running.discard(namespace)
                 host.unuse(name)
-            told = [await self._call("DEL", name, netns if podman else "") for _ in range(self.rng.below(3))]
-            if not told or None in told or netns not in kernel.paths or self.rng.chance(500):
+            answers = [await self._call("DEL", name, netns if podman else "") for _ in range(self.rng.below(3))]
+            if not answers or None in answers or netns not in kernel.paths or self.rng.chance(500):
                 kernel.paths.pop(netns, None)
                 netns = ""  # otherwise it is used again, as no earlier call can be on its way
         kernel.paths.pop(netns, None)

@@ -45,4 +45,4 @@ def test_a_missing_rule_is_noticed(mutant: Mutant) -> None:
 
 def test_one_seed_is_one_history() -> None:
     """The same seed gives the same history."""
-    assert run(3).told == run(3).told
+    assert run(3).story == run(3).story

@@ -22,9 +22,9 @@ def test_sigterm_while_requests_wait_ends_with_0_and_tells_them(daemon: Daemon) 
     client = daemon.start()
 
     def wait(number: int) -> str:
-        with Client(daemon.socket) as waiting, pytest.raises(NotReadyError) as told:
+        with Client(daemon.socket) as waiting, pytest.raises(NotReadyError) as refusal:
             waiting.allocate(f"c{number}", timeout=600)
-        return told.value.message
+        return refusal.value.message
 
     with ThreadPoolExecutor(WAITING) as pool:
         jobs = [pool.submit(wait, number) for number in range(WAITING)]

@@ -138,17 +138,17 @@ def _break_file_system(disk: Path) -> None:
 def test_no_acknowledged_lease_is_lost_when_the_power_is(daemon: Daemon, tmp_path: Path) -> None:
     """An acknowledged lease is on the disk, even if nothing is written from that moment on."""
     chance = random.Random(2026)
-    told: list[Lease] = []
+    granted: list[Lease] = []
     with mounted("loop", tmp_path / "data") as disk:
         for cut in range(POWER_CUTS):
             client = daemon.start()
             found = {lease.lease: lease for lease in client.leases()}
-            assert [lease for lease in told if found.get(lease.lease) != lease] == [], f"lost by cut {cut}"
+            assert [lease for lease in granted if found.get(lease.lease) != lease] == [], f"lost by cut {cut}"
             assert len({lease.address for lease in found.values()}) == len(found)
-            told = list(found.values())
+            granted = list(found.values())
             (disk / f"unsynced{cut}").write_bytes(b"x" * 10_000)
 
-            under_way = threading.Thread(target=_allocate_while_it_lives, args=(client, cut, told))
+            under_way = threading.Thread(target=_allocate_while_it_lives, args=(client, cut, granted))
             under_way.start()
             time.sleep(chance.uniform(0.05, 0.6))
             _halt(daemon)
@@ -161,7 +161,7 @@ def test_no_acknowledged_lease_is_lost_when_the_power_is(daemon: Daemon, tmp_pat
             assert not _survived(disk / f"unsynced{cut}"), "the power was not lost"
 
         client = daemon.start()
-        assert {lease.lease for lease in told} <= {lease.lease for lease in client.leases()}
+        assert {lease.lease for lease in granted} <= {lease.lease for lease in client.leases()}
         client.close()
         assert daemon.stop() == 0
 
@@ -188,10 +188,10 @@ def _survived(file: Path) -> bool:
     return file.exists() and file.read_bytes() == b"x" * 10_000
 
 
-def _allocate_while_it_lives(client: Client, cut: int, told: list[Lease]) -> None:
+def _allocate_while_it_lives(client: Client, cut: int, granted: list[Lease]) -> None:
     with suppress(StoreError, DaemonUnreachableError):
         for number in range(100_000):
-            told.append(client.allocate(f"p{cut}-{number}"))
+            granted.append(client.allocate(f"p{cut}-{number}"))
 
 
 def by_number(lease: Lease) -> str:

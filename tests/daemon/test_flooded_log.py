@@ -35,6 +35,6 @@ def test_connections_of_strangers_are_logged_in_a_few_lines_and_a_count(daemon: 
     left_out = [line["event"] for line in lines if "similar lines were left out" in line["event"]]
     assert closed[0]["peer"] == "127.0.1.1"
     # On a slow machine the lines fall into several windows. The counts must still include every line.
-    told = sum(int(event.split()[0]) for event in left_out)
-    assert len(closed) + told == SOURCES
+    summarised = sum(int(event.split()[0]) for event in left_out)
+    assert len(closed) + summarised == SOURCES
     assert len(closed) <= LINES_MAX * (len(left_out) + 1)

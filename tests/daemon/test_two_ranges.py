@@ -65,11 +65,11 @@ def test_a_second_host_needs_no_range_and_both_issue_addresses_of_both_families(
 
 def test_of_two_addresses_that_were_asked_for_together_a_kill_leaves_both_or_none(first: Daemon) -> None:
     chance = random.Random(2026)
-    told: dict[str, Lease] = {}
+    granted: dict[str, Lease] = {}
     for kill in range(KILLS):
         client = first.start()
-        _check(client.leases(), told)
-        under_way = threading.Thread(target=_allocate_while_it_lives, args=(client, kill, told))
+        _check(client.leases(), granted)
+        under_way = threading.Thread(target=_allocate_while_it_lives, args=(client, kill, granted))
         under_way.start()
         time.sleep(chance.uniform(0.02, 0.2))
         first.kill()
@@ -78,18 +78,18 @@ def test_of_two_addresses_that_were_asked_for_together_a_kill_leaves_both_or_non
         client.close()
 
     with first.start() as client:
-        _check(client.leases(), told)
-    assert {lease.address.version for lease in told.values()} == {4, 6}
+        _check(client.leases(), granted)
+    assert {lease.address.version for lease in granted.values()} == {4, 6}
 
 
-def _allocate_while_it_lives(client: Client, kill: int, told: dict[str, Lease]) -> None:
+def _allocate_while_it_lives(client: Client, kill: int, granted: dict[str, Lease]) -> None:
     with suppress(DaemonUnreachableError):
         for number in range(100_000):
-            told.update({lease.lease: lease for lease in client.allocate_all(f"k{kill}-{number}", [FOUR, SIX])})
+            granted.update({lease.lease: lease for lease in client.allocate_all(f"k{kill}-{number}", [FOUR, SIX])})
 
 
-def _check(found: list[Lease], told: dict[str, Lease]) -> None:
-    assert {lease.lease for lease in found} >= set(told)
+def _check(found: list[Lease], granted: dict[str, Lease]) -> None:
+    assert {lease.lease for lease in found} >= set(granted)
     assert len({lease.address for lease in found}) == len(found)
     families: dict[str, set[int]] = {}
     for lease in found:

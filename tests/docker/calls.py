@@ -85,6 +85,6 @@ def config(directory: Path, iprange: Ranges = "10.32.0.0/12", **more: Any) -> Co
 async def plugin(directory: Path, iprange: Ranges = "10.32.0.0/12", **more: Any) -> AsyncIterator[Docker]:
     """Run a daemon with its data in `directory`. Opening it there again restarts the same daemon."""
     directory.mkdir(exist_ok=True)
-    told = config(directory, iprange, **more)
-    async with open_node(told) as node, open_docker(node, told):
+    configured = config(directory, iprange, **more)
+    async with open_node(configured) as node, open_docker(node, configured):
         yield Docker(directory / "ringipam.sock", node)

@@ -272,12 +272,12 @@ class Host:
         """
         peers = [f"192.168.78.{host.number}" for host in self.lab.hosts if host is not self]
         where = ("--listen", f"192.168.78.{self.number}:6783", "--insecure") if peers else ("--listen", "127.0.0.1:0")
-        told = () if plugin is None else ("--docker-plugin", plugin)
+        plugin_options = () if plugin is None else ("--docker-plugin", plugin)
         self._usual = plugin is None
         socket_path = Path(USUAL) if self._usual else self.socket
         if not (self.directory / "ringipam.log").exists():
             more += WITHOUT_WAIT
-        self.daemon = self._launch("ringipam", socket_path, *where, *told, *peers, more=more)
+        self.daemon = self._launch("ringipam", socket_path, *where, *plugin_options, *peers, more=more)
         if wait:
             until(f"ringipam answers: {self.log}", self.answers, 60)
 

@@ -70,9 +70,9 @@ async def test_a_body_without_end_is_not_read(tmp_path: Path) -> None:
 
 async def test_a_dead_daemons_socket_is_replaced_and_a_live_ones_is_not(tmp_path: Path) -> None:
     async with plugin(tmp_path / "a") as docker:
-        told = config(tmp_path / "a")
+        configured = config(tmp_path / "a")
         with pytest.raises(StoreError, match=r"another daemon already uses .*: choose another --docker-plugin"):
-            async with open_docker(docker.node, told):
+            async with open_docker(docker.node, configured):
                 pytest.fail("it was opened")
     assert not docker.path.exists()
     with trio.socket.socket(trio.socket.AF_UNIX) as left_behind:
@@ -83,8 +83,8 @@ async def test_a_dead_daemons_socket_is_replaced_and_a_live_ones_is_not(tmp_path
 
 async def test_docker_is_not_served_where_that_is_not_wanted(tmp_path: Path) -> None:
     async with plugin(tmp_path, docker_api="none") as docker:
-        told = Config("10.32.0.0/12", data_dir=tmp_path / "b", docker_plugin="none")  # type: ignore[arg-type]
-        async with open_docker(docker.node, told):
+        configured = Config("10.32.0.0/12", data_dir=tmp_path / "b", docker_plugin="none")  # type: ignore[arg-type]
+        async with open_docker(docker.node, configured):
             assert await docker.address(NET) == "10.32.5.1/24"
 
 

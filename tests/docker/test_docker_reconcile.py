@@ -300,7 +300,7 @@ async def test_the_log_tells_when_docker_is_away_and_when_it_is_back(
     caplog.set_level(logging.INFO)
     monkeypatch.setattr(reconciler_module, "RETRY_S", 0.01)
 
-    def told() -> list[str]:
+    def logged() -> list[str]:
         return [record.message for record in caplog.records if record.name == reconciler_module.__name__]
 
     async with hosting(tmp_path) as host, trio.open_nursery() as nursery:
@@ -308,13 +308,13 @@ async def test_the_log_tells_when_docker_is_away_and_when_it_is_back(
         host.api.spoil = lambda target, answer: http(b"", "500 Internal Server Error")
         nursery.start_soon(host.reconciler.run)
         with trio.fail_after(20):
-            while not told():
+            while not logged():
                 await trio.sleep(0.01)
             host.api.spoil = lambda target, answer: answer
-            while len(told()) < 2:
+            while len(logged()) < 2:
                 await trio.sleep(0.01)
         nursery.cancel_scope.cancel()
-    assert told() == [
+    assert logged() == [
         "Docker's API does not answer: it answered 500: nothing; the addresses of its containers are kept",
         "Docker's API answers again",
     ]

@@ -188,8 +188,8 @@ async def test_a_gateway_that_somebody_else_was_given_is_told_once(
         host.api.networks[1]["IPAM"]["Config"] = [{"Subnet": "10.32.5.0/24", "Gateway": "10.32.5.254"}]
         for _ in range(3):
             await host.look()
-    told = [record.message for record in caplog.records if "gateway" in record.message]
-    assert told == [
+    logged = [record.message for record in caplog.records if "gateway" in record.message]
+    assert logged == [
         "the gateway of a Docker network is leased to something else: the gateway 10.32.5.254 of 10.32.5.0/24 is"
         " in use by c1 on host1: name another with --gateway"
     ]

@@ -68,8 +68,8 @@ def test_a_second_daemon_of_a_host_leaves_docker_to_the_first(host: Host) -> Non
         second.kill()
         second.wait(20)
 
-    told = host.other_ringipam("--docker-plugin", "/run/docker/plugins/ringipam.sock")
-    assert told.wait(30) == 1
+    explicit = host.other_ringipam("--docker-plugin", "/run/docker/plugins/ringipam.sock")
+    assert explicit.wait(30) == 1
     assert "another daemon already uses /run/docker/plugins/ringipam.sock: choose another --docker-plugin" in (
         host.other_log
     )

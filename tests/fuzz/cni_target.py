@@ -31,7 +31,7 @@ from ringipam.server.api import Api
 from ringipam.server.http import Request, Response
 
 SUBNET = "10.32.0.0/26"
-TOLD = {"cniVersion", "ips", "ip4", "ip6", "routes", "dns", "supportedVersions"}
+RESULT_KEYS = {"cniVersion", "ips", "ip4", "ip6", "routes", "dns", "supportedVersions"}
 ERROR = {"cniVersion", "code", "msg"}
 MACHINE = Kernel()
 SILENT = logging.Logger("nowhere", logging.CRITICAL + 1)
@@ -120,7 +120,7 @@ def _check_answer(answer: Response) -> None:
     shown = json.loads(answer.body)
     assert answer.body.count(b"\n") == 1, answer
     if answer.status == 200:
-        assert shown.keys() <= TOLD, answer
+        assert shown.keys() <= RESULT_KEYS, answer
         return
     assert shown.keys() <= ERROR, answer
     assert shown["code"] in (1, 3, 4, 5, 6, 7, 8, 11, 50, 51, 100, 101), answer

@@ -52,8 +52,8 @@ def test_an_id_of_weaves_api_keeps_its_address_and_status_names_the_option(tmp_p
         assert host.http("POST", "/ip/before") == host.http("GET", "/ip/before") == before
         assert host.http("POST", "/ip/after") == (200, "10.1.227.1/24")
         assert host.http("GET", "/ipinfo/defaultsubnet") == (200, HIGH)
-        told = [line.split()[0] for line in host.cli("status").splitlines() if f"--subnet {LOW}" in line]
-        assert told == ["warning"], "the line of the subnet stays for ever, so it gives no advice"
+        listed = [line.split()[0] for line in host.cli("status").splitlines() if f"--subnet {LOW}" in line]
+        assert listed == ["warning"], "the line of the subnet stays for ever, so it gives no advice"
 
 
 @pytest.mark.feature("routes", "importing")

@@ -57,16 +57,16 @@ def test_an_allocation_of_both_families_is_never_half_done_while_links_and_daemo
 
     def call(host: Host, caller: int) -> dict[str, list[str]]:
         """Start and stop containers. Returns the addresses of those that still run."""
-        told = {}
+        granted = {}
         for number in itertools.count():
             if over.is_set():
-                return told
+                return granted
             holder = f"{host.name}-{caller}-{number}"
             try:
                 if addresses := allocate_both(host, holder):
-                    told[holder] = addresses
+                    granted[holder] = addresses
                 if addresses and number % 4:
-                    del told[holder]  # the outcome is unknown if the daemon is killed now
+                    del granted[holder]  # the outcome is unknown if the daemon is killed now
                     status, text = host.http("DELETE", f"/v1/leases/{holder}")
                     assert status < 300 or status == 503, text  # 503: it is stopping
             except OSError, http.client.HTTPException:
@@ -79,7 +79,7 @@ def test_an_allocation_of_both_families_is_never_half_done_while_links_and_daemo
             make_trouble(lab)
         finally:
             over.set()
-        told = {holder: addresses for job in jobs for holder, addresses in job.result().items()}
+        granted = {holder: addresses for job in jobs for holder, addresses in job.result().items()}
 
     until(
         "they are one ring again", lambda: rings_equal(lab.hosts) and all(host.alive() == 2 for host in lab.hosts), 60
@@ -88,8 +88,8 @@ def test_an_allocation_of_both_families_is_never_half_done_while_links_and_daemo
     assert {tuple(held) for held in families.values()} == {(4, 6)}, families
     assert_no_address_twice(lab.hosts)
     held = {lease["address"]: lease["id"] for host in lab.hosts for lease in leases_of(host)}
-    assert told, "some containers have come and stayed"
-    for holder, addresses in told.items():
+    assert granted, "some containers have come and stayed"
+    for holder, addresses in granted.items():
         assert [held.get(address) for address in addresses] == [holder, holder]
 
 

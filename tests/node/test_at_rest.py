@@ -214,14 +214,14 @@ def test_a_new_plan_wakes_its_feature_at_once(host: str, tmp_path: Path, plan: P
 def test_own_routes_are_told_from_those_of_other_programs(host: str) -> None:
     with inside(host, Netlink) as own, inside(host, Netlink) as other, inside(host, NetworkChanges) as changes:
 
-        def told() -> list[tuple[bool, Route]]:
+        def noticed() -> list[tuple[bool, Route]]:
             notices = changes.read(own)
             return notices.routes if notices else []
 
         put_route(own, Route(RANGE))
-        assert not told()
+        assert not noticed()
         delete_route(other, Route(RANGE))
-        assert told() == [(False, Route(RANGE))]
+        assert noticed() == [(False, Route(RANGE))]
 
 
 @pytest.fixture

@@ -238,18 +238,18 @@ async def test_a_cancelled_request_makes_no_lease(tmp_path: Path) -> None:
 
 
 async def test_requests_under_way_at_the_end_are_told_so(tmp_path: Path) -> None:
-    told = []
+    messages = []
 
     async def wait(node: Node) -> None:
         with pytest.raises(ringipam.NotReadyError) as error:
             await node.allocate("c1")
-        told.append(error.value.message)
+        messages.append(error.value.message)
 
     async with trio.open_nursery() as nursery, open_node(alone(tmp_path, init="consensus=3")) as node:
         nursery.start_soon(wait, node)
         await trio.testing.wait_all_tasks_blocked(0.01)
 
-    assert told == ["the node is shutting down"]
+    assert messages == ["the node is shutting down"]
     with pytest.raises(ringipam.NotReadyError):
         await node.lookup("c1")
 
@@ -525,10 +525,10 @@ async def test_a_wrong_password_is_visible_to_both_operators(tmp_path: Path, cap
         )
         async with open_node(other) as second:
 
-            async def told() -> bool:
+            async def warns() -> bool:
                 return "wrong password" in str((await second.status())["warnings"])
 
-            await until_async(told)
+            await until_async(warns)
 
     closings = [text for _, level, text in caplog.record_tuples if level == logging.WARNING and "closed" in text]
     assert any("has another password or certificate" in text for text in closings)

@@ -250,8 +250,8 @@ class Containerd:
 
     def _ping(self, name: str, address: str) -> bool:
         serial = os.urandom(4).hex()
-        told = self("tasks", "exec", "--exec-id", serial, name, "/bin/ping", "-c1", "-W1", address, check=False)
-        return "1 packets received" in told
+        pinged = self("tasks", "exec", "--exec-id", serial, name, "/bin/ping", "-c1", "-W1", address, check=False)
+        return "1 packets received" in pinged
 
     def end(self, name: str) -> None:
         """Kill a container's process. If `ctr` is attached to it, that cleans up."""

@@ -81,9 +81,9 @@ class Runtime:
         for attachment, _ in list(self.cache.values()):
             if {"containerID": attachment.container, "ifname": attachment.ifname} not in listed:
                 self.delete(attachment)
-        told = {"cni.dev/valid-attachments": listed, "cni.dev/attachments": listed}
+        attachments = {"cni.dev/valid-attachments": listed, "cni.dev/attachments": listed}
         for plugin in self.network["plugins"]:
-            self._silent(plugin["type"], "GC", self._config(plugin) | told, None)
+            self._silent(plugin["type"], "GC", self._config(plugin) | attachments, None)
 
     def version(self, plugin: str) -> Json:
         """GetVersionInfo: return the versions that a plugin supports.

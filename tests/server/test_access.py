@@ -144,10 +144,10 @@ def test_a_token_that_others_can_read_is_refused(tmp_path: Path, token_file: Pat
 def test_no_complaint_about_a_token_file_quotes_it(tmp_path: Path, token_file: Path) -> None:
     for content in ("short-secret", "\n".join([TOKEN] * 9)):
         token_file.write_text(content)
-        with pytest.raises(RequestError) as told:
+        with pytest.raises(RequestError) as refusal:
             read_access(config_of(tmp_path, http_token_file=token_file))
-        assert "secret" not in told.value.message
-        assert TOKEN not in told.value.message
+        assert "secret" not in refusal.value.message
+        assert TOKEN not in refusal.value.message
 
 
 def test_beyond_loopback_a_token_in_clear_is_warned_of(tmp_path: Path, token_file: Path, pki: Path) -> None:

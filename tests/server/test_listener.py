@@ -129,6 +129,6 @@ def test_a_port_in_use_is_an_error_that_names_it() -> None:
 
 @pytest.mark.parametrize("host", ["host.invalid", "x" * 70, "fe80::1%none"])
 def test_a_name_that_leads_nowhere_is_one_line(host: str) -> None:
-    with pytest.raises(RingIpamError, match="cannot listen on") as told:
+    with pytest.raises(RingIpamError, match="cannot listen on") as refusal:
         tcp_listener(f"[{host}]:1" if ":" in host else f"{host}:1")
-    assert "\n" not in told.value.message
+    assert "\n" not in refusal.value.message

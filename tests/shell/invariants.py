@@ -121,13 +121,13 @@ class CallersAreToldTheTruth(Invariant):
             raise Violation(f"request {request.number} took {request.took_s} s")
         match answer:
             case Leased(lease):
-                self._told(request, lease)
+                self._note_answer(request, lease)
             case LeaseList(leases) if isinstance(verb, Leases) and not verb.cluster:
                 self._shown(request, leases)
             case RingIpamError() if "internal error" in answer.message:
                 raise Violation(answer.message)
 
-    def _told(self, request: Request, lease: Lease) -> None:
+    def _note_answer(self, request: Request, lease: Lease) -> None:
         if self._released_since(request, lease):
             return
         if lease.lease not in self._world.hosts[request.host].disk.durable.leases:
@@ -144,8 +144,8 @@ class CallersAreToldTheTruth(Invariant):
         for lease in leases:
             if lease.lease not in durable and not self._released_since(request, lease):
                 raise Violation(f"{request.host} shows {lease} and has not written it down")
-        for host, lease, told_s in self._held.values():
-            wanted = host == request.host and request.verb.id in (None, lease.id) and told_s < request.asked_s
+        for host, lease, answered_s in self._held.values():
+            wanted = host == request.host and request.verb.id in (None, lease.id) and answered_s < request.asked_s
             if wanted and lease not in leases:
                 raise Violation(f"{request.host} does not show {lease}")
 

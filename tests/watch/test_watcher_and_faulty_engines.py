@@ -262,13 +262,13 @@ async def test_an_answer_that_is_not_understood_releases_nothing(
         await engine.hang_up()
         await trio.sleep(LONG)
         unsure = held(book)
-        told = watcher.notices()
+        notices = watcher.notices()
 
         engine.instead.clear()
         await trio.sleep(RETRY_S + CHECK_INTERVAL_S)
 
         assert unsure == {C}
-        assert [notice.startswith(f"the containers of {engine.path} are not watched: ") for notice in told] == [True]
+        assert [notice.startswith(f"the containers of {engine.path} are not watched: ") for notice in notices] == [True]
         assert held(book) == set()
         assert watcher.notices() == []
 

@@ -75,11 +75,11 @@ func (l *load) phase(q question) answer {
 		}(number)
 	}
 	callers.Wait()
-	told := answer{Seconds: time.Since(begin).Seconds(), CPU: cpu() - spent}
+	measured := answer{Seconds: time.Since(begin).Seconds(), CPU: cpu() - spent}
 	for _, of := range times {
-		told.Us = append(told.Us, of...)
+		measured.Us = append(measured.Us, of...)
 	}
-	return told
+	return measured
 }
 
 func (l *load) more(verb string, end time.Time) bool {
@@ -119,8 +119,8 @@ func cpu() float64 {
 	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e9
 }
 
-func say(told interface{}) {
-	line, err := json.Marshal(told)
+func say(value interface{}) {
+	line, err := json.Marshal(value)
 	must(err)
 	fmt.Println(string(line))
 }

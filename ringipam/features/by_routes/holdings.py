@@ -135,7 +135,7 @@ class Holdings(Publisher):
         self._check_alone(lease, self.held[encoded(lease.at)])
         return self.leased[lease.at]
 
-    def note_told(self, lease: Lease) -> None:
+    def note_granted_again(self, lease: Lease) -> None:
         """A holder has got its address again. From now on, the routes stay even if a recovery drops the lease."""
         self.leased[lease.at] = lease
         self._may_end.discard(lease.at)

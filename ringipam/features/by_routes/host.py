@@ -271,7 +271,7 @@ class ByRoutesAsker:
             return None
         if not self.holdings.has(lease):
             return None
-        self.holdings.note_told(answer.lease)
+        self.holdings.note_granted_again(answer.lease)
         return answer
 
     async def _new(self, verb: Single, source: Scope, since_s: float) -> Leased:

@@ -50,8 +50,8 @@ class DockerWatch:
     def warnings(self) -> list[str]:
         config = self._host.config
         note = read_note()
-        told = note.networks if note else ()
-        found = docker_networks.warnings({name: why for name, why in self._cut_off.items() if name not in told})
+        reported = note.networks if note else ()
+        found = docker_networks.warnings({name: why for name, why in self._cut_off.items() if name not in reported})
         is_watched = any("docker" in path.name for path in config.watched)
         if config.docker_api == NONE and not is_watched and (note or config.docker_plugin not in (None, NONE)):
             found.append(NO_API)

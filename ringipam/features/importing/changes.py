@@ -172,8 +172,8 @@ class _Decision:
 
     def _complete(self, entries: Sequence[Entry]) -> None:
         """Give each entry a prefix length: that of its lease, of the file's subnet, or of its pool. Otherwise ask."""
-        told = (enclosing(entry.address, entry.prefix_len) for entry in entries if entry.prefix_len is not None)
-        beside = Subnets(subnet for subnet in told if subnet.size > 1)
+        implied = (enclosing(entry.address, entry.prefix_len) for entry in entries if entry.prefix_len is not None)
+        beside = Subnets(subnet for subnet in implied if subnet.size > 1)
         self._add_subnets_of_spans(beside)
         declared = Subnets(subnet.cidr for subnet in self._found.subnets)
         for entry in entries:
@@ -193,8 +193,8 @@ class _Decision:
 
     def _add_subnets_of_spans(self, beside: Subnets) -> None:
         """The subnet of a span has both its ends, so it can be wider than the prefix length says."""
-        told = (enclosing(span.first, span.prefix_len) for span in self._found.spans if span.prefix_len)
-        declared = Subnets([*(subnet.cidr for subnet in self._found.subnets), *told])
+        implied = (enclosing(span.first, span.prefix_len) for span in self._found.spans if span.prefix_len)
+        declared = Subnets([*(subnet.cidr for subnet in self._found.subnets), *implied])
         for span in self._found.spans:
             around = declared.of(span.first) or beside.of(span.first) or self._in_pools.of(span.first)
             length = span.prefix_len or next((subnet.prefix_len for subnet in around), None)
@@ -318,8 +318,8 @@ class _Decision:
         named += found.routers
         if not named:
             return []
-        told = (enclosing(entry.address, entry.prefix_len) for entry in entries if entry.prefix_len)
-        subnets = Subnets([*(subnet.cidr for subnet in found.subnets), *told, *self._pools])
+        implied = (enclosing(entry.address, entry.prefix_len) for entry in entries if entry.prefix_len)
+        subnets = Subnets([*(subnet.cidr for subnet in found.subnets), *implied, *self._pools])
         for place, at in named:
             if at in kept or not self._in_ranges.of(at):
                 continue

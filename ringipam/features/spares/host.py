@@ -119,7 +119,7 @@ class SpareMaintainer:
         """When to look at all sockets again, and when to ask the core although nothing has changed."""
         self._used: frozenset[int] = frozenset()
         """The places that any socket used when all were looked at."""
-        self._told: object = None
+        self._reported: object = None
         """What the core has heard last, if its answer has been carried out."""
         self._has_begun = False
         """The core has said which addresses this host has."""
@@ -184,13 +184,13 @@ class SpareMaintainer:
                 if self._watched:
                     await trio.sleep(KEEP_S)
                 else:
-                    is_busy = self._tests or self._there or self._told is None
+                    is_busy = self._tests or self._there or self._reported is None
                     await self._plan.wait(next_round_s(IDLE_S) if is_busy else self._host.node.next_round_s(ASK_S))
 
     async def _keep(self) -> None:
         """Report what became of the places, and make the kernel agree with the answer."""
         if self._plan.take():
-            self._told = None
+            self._reported = None
         if (there := self._host.table.read()) is not self._present:
             self._networks = networks(there)
             self._present = there
@@ -200,14 +200,14 @@ class SpareMaintainer:
         used = self._look(now)
         known = used if self._has_begun else None  # at first, no address is known
         seen = frozenset(self._confirmed), known, dict(self._foreign)
-        told = self._present, *seen, self._host.node.in_conflict
-        if told == self._told and now < self._ask_s:
+        observed = self._present, *seen, self._host.node.in_conflict
+        if observed == self._reported and now < self._ask_s:
             return
         self._ask_s = next_round_s(ASK_S)
         configured = frozenset(interface.address for interface in self._there)
         answer = await answer_to(self._host.node, KeepSpares(configured, *seen))
         state = answer.places, answer.claimed, answer.down, self._present
-        self._told = told if state == self._done_for else None
+        self._reported = observed if state == self._done_for else None
         self._tests = answer.tests
         if state != self._done_for:
             self._set_places([Spare(*place) for place in answer.places])
@@ -380,7 +380,7 @@ class SpareMaintainer:
                     await self._host.node.ask(AllocateBlock(holder, block, None, LEASE_MS, labels, pool))
                 else:
                     await self._host.node.ask(Allocate(holder, None, LEASE_MS, SPARE_CLASS, labels, pool=pool))
-                self._told = None  # the core has a new place, whose time for the test is running
+                self._reported = None  # the core has a new place, whose time for the test is running
             except RingIpamError as error:
                 refused[pool] = error.message
         self._refused = refused

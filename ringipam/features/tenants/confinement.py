@@ -54,7 +54,7 @@ NOT_LISTED = "a tenant's token can only allocate, claim, release, look up, list 
 USER = "user:"
 SOME_HOST = "another host"
 """Stands for the names of hosts whose leases are missing from a list, or old."""
-TOLD = {
+ERROR_TEXTS = {
     "in_use": "the address is in use: choose another one",
     "no_space": "the pool is full or draining, or its free addresses are out of reach: see `ringipam usage`",
     "not_found": "there is no such lease, or no single host of that name",
@@ -179,7 +179,7 @@ class TenantAsker:
         try:
             return cast("A", await self._asker.ask(verb))
         except RingIpamError as error:
-            raise type(error)(TOLD.get(error.code, REFUSED)) from error
+            raise type(error)(ERROR_TEXTS.get(error.code, REFUSED)) from error
 
     def _allocation(self, verb: Verb) -> Allocate:
         # A field that requests get later is refused until it is listed here.

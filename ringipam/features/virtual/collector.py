@@ -26,7 +26,7 @@ def version_of_groups(peer: Peer) -> bytes:
 
 async def collect_neighbours(host: Host) -> None:
     """Exchange neighbours with the other hosts until cancelled, on the devices that `announcements.devices` names."""
-    told: dict[int, bytes] = {}
+    shared: dict[int, bytes] = {}
     tell_all_s = 0.0
     groups = host.node.watch(version_of_groups)
     while True:
@@ -37,9 +37,9 @@ async def collect_neighbours(host: Host) -> None:
                 near[device] = neighbours(host.table.netlink, device)
         own = {address: mac for known in near.values() for address, mac in known.items()}
         if now_s() >= tell_all_s:
-            tell_all_s, told = now_s() + TELL_ALL_S, {}
-        news = tuple(Neighbour(at, mac) for at, mac in own.items() if told.get(at) != mac)[:NEIGHBOURS_MAX]
-        told.update(news)
+            tell_all_s, shared = now_s() + TELL_ALL_S, {}
+        news = tuple(Neighbour(at, mac) for at, mac in own.items() if shared.get(at) != mac)[:NEIGHBOURS_MAX]
+        shared.update(news)
         with suppress(RingIpamError):  # the disk fails
             for address, mac in (await answer_to(host.node, ShareNeighbours(news))).known:
                 for network, device in networks(host.table.read()):

@@ -34,7 +34,7 @@ from ringipam.kernel.filter.places import HARMLESS, Places, Ruleset
 from ringipam.kernel.filter.read import CHAIN, HAS_OWNER, HOOK, TABLE, UNREADABLE, Hook, Rule, from_nft, nft_firewall
 from ringipam.kernel.filter.text import PROTOCOLS
 from ringipam.kernel.filter.walk import Packet, verdict
-from ringipam.kernel.netlink import DUMP, Netlink, attribute, attributes, ignoring
+from ringipam.kernel.netlink import DUMP, Netlink, attribute, ignoring, read_attributes
 from ringipam.kernel.programs import output_of
 from ringipam.model.address import Cidr, address_text
 
@@ -46,8 +46,8 @@ HEAD, INET = bytes(4), bytes((1, 0, 0, 0))
 """struct nfgenmsg, for all families and for `inet`."""
 GENERATION, NAME = 1, 1
 """An attribute of a generation, and one of a table."""
-COUNTERS, REFERENCES = 8, 6
-"""The two attributes of a chain that change without the chain."""
+BLANK_COUNTS = {8: b"", 6: b""}
+"""Hides the two attributes of a chain that change without the chain: its counters (8), and its references (6)."""
 MARK = "ringipam-"
 FAMILIES = {"ip": (4,), "ip6": (6,), "inet": (4, 6)}
 OWNED = "another program owns it"
@@ -135,7 +135,7 @@ def generation() -> int | None:
     """Return a number that rises by one with each transaction of any program, or None if the kernel does not tell."""
     with suppress(OSError), Netlink(NETLINK_NETFILTER) as netlink:
         for entry in netlink.ask(GET_GENERATION, HEAD):
-            return int.from_bytes(attributes(entry, len(HEAD))[GENERATION])
+            return int.from_bytes(read_attributes(entry, len(HEAD))[GENERATION])
     return None
 
 
@@ -151,7 +151,7 @@ class KnownTables:
         chains = None
         with suppress(OSError), Netlink(NETLINK_NETFILTER) as netlink:
             entries = netlink.ask(GET_CHAIN, HEAD, DUMP)
-            chains = [(entry[0], attributes(entry, len(HEAD)) | {COUNTERS: b"", REFERENCES: b""}) for entry in entries]
+            chains = [(entry[0], read_attributes(entry, len(HEAD)) | BLANK_COUNTS) for entry in entries]
         if chains is None or chains != self._chains:
             self._found = _tables()
             self._chains = chains if before is not None and before == generation() else None

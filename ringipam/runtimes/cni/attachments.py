@@ -40,16 +40,16 @@ class Attachments(RuntimeLeases):
 
     def labels(self, call: Call, network: str, args: Mapping[str, str], namespace: str) -> dict[str, str]:
         """Return all labels except `SET`. Those for people and the reaper are left out if they do not fit."""
-        told = {NETNS: call.netns}  # a late DEL names another path, whether or not the daemon sees the namespace
+        labels = {NETNS: call.netns}  # a late DEL names another path, whether or not the daemon sees the namespace
         if namespace:
-            told |= {NETNS_ID: namespace, SEEN_FROM: self.processes}
+            labels |= {NETNS_ID: namespace, SEEN_FROM: self.processes}
             if PROCESS_PATH.fullmatch(call.netns) and (mount := self.machine.mount_of(namespace)):
-                told[NETNS_MOUNT] = mount
+                labels[NETNS_MOUNT] = mount
         if self.boot:
-            told[BOOT] = self.boot
-        told |= {label: args[name] for name, label in POD_LABELS.items() if args.get(name)}
+            labels[BOOT] = self.boot
+        labels |= {label: args[name] for name, label in POD_LABELS.items() if args.get(name)}
         fitting = {
-            key: text for key, text in told.items() if len(key + text) <= LABEL_LENGTH_MAX and text.isprintable()
+            key: text for key, text in labels.items() if len(key + text) <= LABEL_LENGTH_MAX and text.isprintable()
         }
         return {VIA: "cni", NETWORK: network, INTERFACE: call.interface, **fitting}
 

@@ -288,15 +288,15 @@ class Plugin:
         That happens if its tombstone was in a directory that this daemon did not read, or if the runtime gave up on the
         program, which continued.
         """
-        told = _plain(call.netns)
+        given = _plain(call.netns)
         known = _plain(lease.labels.get(NETNS, ""))
-        return lease.labels.get(BOOT) == self._leases.boot != "" and bool(told and known) and told != known
+        return lease.labels.get(BOOT) == self._leases.boot != "" and bool(given and known) and given != known
 
     # ── CHECK, STATUS, GC ────────────────────────────────────────────────────────────────────────
 
     async def _check(self, call: Call, network: NetworkConfig) -> None:
         """Compare the leases with prevResult. Addresses from other plugins are ignored."""
-        told = results.read_prev_result(network)
+        in_result = results.read_prev_result(network)
         ipam = await read_ipam(network, self._leases.asker, pod=_pod(call, network))
         sets = await self._sets(network, ipam)
         async with self._leases.locks.of(call.container):
@@ -310,9 +310,9 @@ class Plugin:
             )
         ours = [lease.at for lease in held]
         for lease in held:
-            if lease.at not in told:
+            if lease.at not in in_result:
                 raise CniError(DIFFERS, f"{call.container} holds {lease.address}, which is missing in prevResult")
-        for address in told:
+        for address in in_result:
             if address not in ours and any(range_with(ranges, address) for ranges in sets):
                 raise CniError(DIFFERS, f"{call.container} does not hold {to_address(address)}, which is in prevResult")
 

@@ -204,8 +204,8 @@ def _unnamed(ipam: Ipam, default: Sequence[Cidr], gateway: str) -> RangeSet:
     """Return the default subnets as one set; if `ipam` names a bound or a gateway, only the subnet that contains it."""
     subnets = []
     with suppress(RequestError):  # `_range_of` reports it
-        told = [parse_address(text) for text in map(ipam.text, ADDRESS_KEYS) if text]
-        subnets = [subnet for subnet in default if all(address in subnet.range for address in told)]
+        named = [parse_address(text) for text in map(ipam.text, ADDRESS_KEYS) if text]
+        subnets = [subnet for subnet in default if all(address in subnet.range for address in named)]
     return tuple(replace(_range_of(ipam, gateway, str(subnet)), is_implied=True) for subnet in subnets or default[:1])
 
 

@@ -22,7 +22,7 @@ class DockerParents:
         self._known: set[Cidr] = set()
         self._without_veths: set[Cidr] = set()
         """The subnets of the networks that are no bridges, such as macvlan."""
-        self._told: Parents = frozenset()
+        self._reported: Parents = frozenset()
         self._asking = trio.Lock()
         self._pause_until_s = 0.0
 
@@ -30,10 +30,10 @@ class DockerParents:
         """Docker makes a network with this subnet. Devices may answer for its auxiliary addresses."""
         async with self._asking:
             self._known.discard(subnet)
-            await self._tell(frozenset((told, parent) for told, parent in self._told if told != subnet))
+            await self._tell(frozenset((other, parent) for other, parent in self._reported if other != subnet))
 
     async def _tell(self, parents: Parents) -> None:
-        self._told = parents
+        self._reported = parents
         await self._search_on("docker", parents)
 
     async def learn(self, subnet: Cidr) -> None:

@@ -291,11 +291,11 @@ def test_where_routes_are_slower_than_settle_the_later_host_tells(site: Site) ->
         with stopped(hosts[0].daemon):
             hosts[1].cli("claim", "hasty2", "10.60.1.9/25")
 
-    def told() -> list[Host]:
+    def warning_hosts() -> list[Host]:
         return [host for host in hosts if any("restart hasty" in one for one in host.view("status")["warnings"])]
 
-    until("one of them tells", told, 60)
-    assert len(told()) == 1
+    until("one of them tells", warning_hosts, 60)
+    assert len(warning_hosts()) == 1
     for host in hosts:
         host.cli("release", f"hasty{host.number}")
 
@@ -315,13 +315,13 @@ def test_while_a_routing_daemon_flaps_one_host_tells_of_each_address_that_both_h
         if all(host.cli("lookup", f"flap{number}-{host.name}", check=False) for host in (first, second))
     }
 
-    def told() -> list[str]:
+    def to_restart() -> list[str]:
         """The beginnings of the ids that the hosts say must be restarted."""
         warnings = [text for host in (first, second) for text in host.view("status")["warnings"]]
         return sorted(text.rpartition(" ")[2].partition("-")[0] for text in warnings if "restart flap" in text)
 
     assert both
-    until("one of the two tells of each", lambda: told() == sorted(both), 60)
+    until("one of the two tells of each", lambda: to_restart() == sorted(both), 60)
     for host in (first, second):
         for number in range(4):
             host.cli("release", f"flap{number}-{host.name}", check=False)

@@ -36,10 +36,10 @@ def test_the_gateway_has_one_mac_address_that_udev_leaves_alone(host, is_tap):
 
     name = host.client.connect_guest(host.client.allocate("web"), **place).host_interface
 
-    told = host.sh(
+    output = host.sh(
         f"unshare -m sh -c 'mount -t sysfs none /sys; cd /sys/class/net/{name}; cat address addr_assign_type'"
     )
-    assert told.split() == [MAC, "3"]  # udev replaces only the type 1, which is random
+    assert output.split() == [MAC, "3"]  # udev replaces only the type 1, which is random
 
 
 def test_a_link_that_exists_keeps_its_mac_address_and_its_guest_learns_that(host):

@@ -51,6 +51,6 @@ def address_of(host: Host, name: str, *options: str) -> str:
     return machine(host, "address", name, "--pool", "metal", *options).partition("/")[0]
 
 
-def told(host: Host, *addresses: str) -> bool:
+def warns_of(host: Host, *addresses: str) -> bool:
     warnings = host.view("status")["warnings"]
     return any(all(address in warning for address in addresses) for warning in warnings)

@@ -11,7 +11,7 @@ import pytest
 from daemons import until
 from dhcpclients import Nic
 from lab import RINGIPAM, Host, Lab
-from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, serving, told
+from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, serving, warns_of
 
 from ringipam.features.machines.dnsmasq import find_readers
 
@@ -159,7 +159,7 @@ def test_a_dnsmasq_that_the_daemon_cannot_find_still_counts_after_a_start_withou
         host.launch("--init", "alone")
 
         assert "DHCP server" in refusal(host, "machine", "remove", "m1")
-        until("status says why", lambda: told(host, "same PID namespace"))
+        until("status says why", lambda: warns_of(host, "same PID namespace"))
         second.kill()
         second.wait()
         until("it no longer counts", lambda: not serving(host))
@@ -208,7 +208,7 @@ def test_no_machine_is_removed_while_the_hidden_server_of_a_killed_daemon_goes_o
             shutil.rmtree(host.socket.with_suffix(".dhcp"))
         host.launch(*options.split())
 
-        until("status says why", lambda: told(host, "cannot find the process of dnsmasq"))
+        until("status says why", lambda: warns_of(host, "cannot find the process of dnsmasq"))
         assert "DHCP server" in refusal(host, "machine", "remove", "m1")
 
 
@@ -267,7 +267,7 @@ def test_a_new_peer_counts_as_a_server_if_it_may_not_end_that_of_the_killed_daem
         (tmp_path / "plan").write_text(PLAN)
         host.cli("apply", str(tmp_path / "plan"), "--yes")
 
-        until("status says why", lambda: told(host, "CAP_KILL"))
+        until("status says why", lambda: warns_of(host, "CAP_KILL"))
         until("the members would wait for it", lambda: POOL in serving(host), 30)
 
 
@@ -289,7 +289,7 @@ def test_a_daemon_that_cannot_ask_for_a_hidden_dnsmasq_says_what_to_do(tmp_path:
 
         host.launch("--init", "alone")
 
-        until("status says that it fails", lambda: told(host, "DHCP server of this host"))
-        assert told(host, f"stop it, and delete {directory}")
+        until("status says that it fails", lambda: warns_of(host, "DHCP server of this host"))
+        assert warns_of(host, f"stop it, and delete {directory}")
         directory.rename(tmp_path / "deleted")
-        until("that ends it", lambda: not told(host, "DHCP server of this host"))
+        until("that ends it", lambda: not warns_of(host, "DHCP server of this host"))

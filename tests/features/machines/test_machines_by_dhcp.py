@@ -15,7 +15,7 @@ import pytest
 from daemons import until
 from dhcpclients import Nic
 from lab import RINGIPAM, Host, Lab, entering, run
-from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, serving, told
+from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, serving, warns_of
 
 pytestmark = [
     pytest.mark.long,
@@ -246,7 +246,7 @@ def test_after_a_partition_no_address_has_two_machines(tmp_path: Path) -> None:
         for host in right:
             host.mend()
         until("they are together", lambda: all(host.alive() == 3 for host in lab.hosts), 60)
-        until("status says so", lambda: all(told(host, got[0], twice) for host in lab.hosts))
+        until("status says so", lambda: all(warns_of(host, got[0], twice) for host in lab.hosts))
         assert [nic.boot() for nic in nics[1:]] == got[1:]
         assert nics[0].boot() in (got[0], twice)
 
@@ -338,7 +338,7 @@ def test_no_address_is_released_while_a_dnsmasq_that_the_daemon_cannot_find_offe
 
         assert "DHCP server" in refusal(host, "machine", "remove", "m1")
         assert address in host.cli("list", "--cluster")
-        until("status says why", lambda: told(host, "same PID namespace"))
+        until("status says why", lambda: warns_of(host, "same PID namespace"))
 
         stop(server)
         command = *RINGIPAM, "machine", "remove", "m1", "--socket", str(host.socket)
@@ -359,7 +359,7 @@ def test_status_says_why_dnsmasq_does_not_start(tmp_path: Path) -> None:
         (tmp_path / "plan").write_text(PLAN)
         host.cli("apply", str(tmp_path / "plan"), "--yes")
 
-        until("status says why", lambda: told(host, "dnsmasq has ended: failed to change group-id"), 60)
+        until("status says why", lambda: warns_of(host, "dnsmasq has ended: failed to change group-id"), 60)
 
 
 def test_of_two_cards_in_a_network_the_server_uses_one_that_runs(tmp_path: Path) -> None:

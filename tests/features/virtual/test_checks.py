@@ -155,8 +155,8 @@ async def test_hooks_run_in_order_and_finish_when_the_daemon_stops(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     log = tmp_path / "log"
-    told = "$RINGIPAM_GROUP $RINGIPAM_EVENT $RINGIPAM_ADDRESSES: $RINGIPAM_REASON"
-    commands = {"slow": f'sh -c "sleep 0.3; echo {told} >> {log}"', "fast": f'sh -c "echo {told} >> {log}"'}
+    variables = "$RINGIPAM_GROUP $RINGIPAM_EVENT $RINGIPAM_ADDRESSES: $RINGIPAM_REASON"
+    commands = {"slow": f'sh -c "sleep 0.3; echo {variables} >> {log}"', "fast": f'sh -c "echo {variables} >> {log}"'}
     hooks = Hooks(going_up="slow", up="fast", down="missing")
     async with trio.open_nursery() as nursery:
         runner = HookRunner(nursery, Commands(commands))

@@ -60,5 +60,5 @@ def test_the_command_shows_these_worlds_beside_the_others(capsys: pytest.Capture
     assert row[1:6] == ["6", "any", "any", "any", "any"]
 
     assert main(["explore", "--world", "lease", "--states", "1000", "--json"]) == 0
-    told = json.loads(capsys.readouterr().out)
-    assert (told["peers"], told["crashes"], told["exhausted"]) == (5, None, False)
+    report = json.loads(capsys.readouterr().out)
+    assert (report["peers"], report["crashes"], report["exhausted"]) == (5, None, False)

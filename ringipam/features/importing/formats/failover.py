@@ -230,8 +230,8 @@ def _read_vips(place: str, number: int, items: list[str | _Vip], config: _Vippy,
     if items and isinstance(items[0], str):
         settings["prefer"] = items[0]
     own = [_network(vip.ip) for vip in vips]
-    told = (_network(vip.ip) for vip in config.notify if isinstance(vip, _Vip))
-    near = [subnet for subnet in told if any(subnet.range.intersect(network.range) for network in own)]
+    notified = (_network(vip.ip) for vip in config.notify if isinstance(vip, _Vip))
+    near = [subnet for subnet in notified if any(subnet.range.intersect(network.range) for network in own)]
     if sum(subnet.size for subnet in near) > NOTIFIED_MAX:
         found.note(place, f"notify is not taken over, as it has more than {NOTIFIED_MAX} addresses")
     elif near:

@@ -67,10 +67,10 @@ def of_text(text: str, name: str) -> Sheet:
     if markdown.has_table(text):
         return Sheet(f"{name}:", _kept(markdown.rows(text), name), markdown.title_lines(text))
     text = re.sub("[│║┃]", "|", RULE.sub("", text))
-    told = re.match(r'"?sep=(.)"?\n', text)  # Excel's hint
-    separator = told[1] if told else _separator(text)
+    hint = re.match(r'"?sep=(.)"?\n', text)  # Excel's hint
+    separator = hint[1] if hint else _separator(text)
     rows = _separated(text, separator, name) if separator else _aligned(text)
-    if told:
+    if hint:
         rows = islice(rows, 1, None)
     return Sheet(f"{name}:", _kept(rows, name))
 

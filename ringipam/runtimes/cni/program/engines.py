@@ -117,8 +117,8 @@ def _podman() -> Engine:
 def _backend_of_podman() -> str:
     """Return the backend of a Podman whose configuration names none, or "". Podman 4 notes the one of its first run."""
     with suppress(OSError, subprocess.SubprocessError):
-        told = subprocess.run(["podman", "--version"], capture_output=True, timeout=VERSION_S).stdout
-        if (version := re.search(rb"(\d+)\.\d+", told)) and int(version[1]) >= 5:
+        output = subprocess.run(["podman", "--version"], capture_output=True, timeout=VERSION_S).stdout
+        if (version := re.search(rb"(\d+)\.\d+", output)) and int(version[1]) >= 5:
             return "netavark"
     root = _path(_settings(STORAGE, "storage"), "graphroot", default=Path("/var/lib/containers/storage"))
     with suppress(OSError, ValueError):

@@ -300,15 +300,15 @@ static const char *version(void)
 /* Set `path` to the value of `variable`, or to the built-in path. Returns -1 if it is too long and was cut off. */
 static int choose_path(char *path, size_t size, const char *variable, const volatile char *built_in, size_t limit)
 {
-    const char *told = getenv(variable);
+    const char *value = getenv(variable);
     size_t at;
 
-    if (told && path == socket_path && strncmp(told, "unix://", 7) == 0)
-        told += told[7] == '/' ? 7 : 6; /* the path is absolute, also without a third slash */
-    if (told && *told) {
-        size_t length = strlen(told);
+    if (value && path == socket_path && strncmp(value, "unix://", 7) == 0)
+        value += value[7] == '/' ? 7 : 6; /* the path is absolute, also without a third slash */
+    if (value && *value) {
+        size_t length = strlen(value);
 
-        memcpy(path, told, length < size ? length : size - 1);
+        memcpy(path, value, length < size ? length : size - 1);
         return length < size ? 0 : -1;
     }
     for (at = 0; at + 1 < limit && built_in[MARK_SIZE + at]; at++)
