@@ -235,9 +235,10 @@ class NamedGateways(Checker):
             return ""
         if any(lapse.why == WRONG_OFF and lapse.peer == taker.settings.peer for lapse in self._uses.lapses):
             return WRONG_OFF
-        is_told = host.peer.state.unleased.reports.needs.get(taker.settings.peer, {}).get(add.address) in (OWN, LENT)
+        needs = host.peer.state.unleased.reports.needs.get(taker.settings.peer, {})
+        is_reported = needs.get(add.address) in (OWN, LENT)
         could_tell = not taker.fenced and self._uses.heard(add.up_ms, add.host, host.name)
-        return "" if is_told or could_tell else "its host was not heard"
+        return "" if is_reported or could_tell else "its host was not heard"
 
     def _excuse(self, new: Use, old: Use) -> str:
         if GATEWAY not in (new.kind, old.kind):

@@ -411,7 +411,7 @@ class Script:
     def __init__(self, world: World, asks: Sequence[Ask]) -> None:
         self.world = world
         self.asked = list(asks)
-        self._told: dict[tuple[str, str], list[str]] = {}
+        self._returned: dict[tuple[str, str], list[str]] = {}
 
     def start(self) -> None:
         self.world.listeners.append(self._answered)
@@ -422,17 +422,17 @@ class Script:
     def _ask(self, ask: Ask) -> None:
         verb = ask.verb
         if isinstance(verb, Release):
-            told = self._told.get((ask.host, verb.id), [])[-2 if ask.late else -1 :]
-            verb = structs.replace(verb, lease=told[0] if ask.named and told else None)
+            returned = self._returned.get((ask.host, verb.id), [])[-2 if ask.late else -1 :]
+            verb = structs.replace(verb, lease=returned[0] if ask.named and returned else None)
         request = self.world.ask(ask.host, verb)
         if ask.cancel_ms is not None:
             self.world.loop.after(ask.cancel_ms, self.world.cancel, request)
 
     def _answered(self, request: Request) -> None:
         for _, leased in answers(request):
-            told = self._told.setdefault((request.host, leased.lease.id), [])
+            returned = self._returned.setdefault((request.host, leased.lease.id), [])
             if leased.new:
-                told.append(leased.lease.lease)
+                returned.append(leased.lease.lease)
 
 
 def _id(verb: Verb) -> str:

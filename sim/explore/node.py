@@ -130,7 +130,7 @@ class Node:
     links: dict[int, int] = field(default_factory=dict)
     """The index of another host → the number of the link to it."""
     links_made: int = 0
-    told: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    returned_leases: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The leases in the answers for each id, in order."""
     owed: dict[str, str] = field(default_factory=dict)
     """Leases that were answered and not released since → id."""
@@ -361,7 +361,7 @@ class _Driver:
         node = self._node
         match ask:
             case ReleaseLease(holder, answer):
-                given = node.told.get(holder, ())
+                given = node.returned_leases.get(holder, ())
                 if answer >= len(given):
                     return False
                 node.owed.pop(given[answer], None)
@@ -428,7 +428,7 @@ class _Driver:
                 case Send(link, message):
                     self._send(link, message)
                 case Reply(_, Leased(lease, _)):
-                    self._told(lease)
+                    self._note_returned(lease)
                 case Close(link, reason):
                     self._close(link, reason)
                 case _:
@@ -448,12 +448,12 @@ class _Driver:
                     raise Broken(f"request {number & 0xFFFF} of {asker} was granted twice")
                 node.granted = (*node.granted, (asker, number))
 
-    def _told(self, lease: Lease) -> None:
+    def _note_returned(self, lease: Lease) -> None:
         node = self._node
         if lease.class_ in LASTING:
             if lease.lease not in node.let_go:
                 node.lasting[lease.lease] = lease
-            node.told[lease.id] = (*node.told.get(lease.id, ()), lease.lease)
+            node.returned_leases[lease.id] = (*node.returned_leases.get(lease.id, ()), lease.lease)
             return
         if lease.lease not in node.stored.leases:
             raise Broken(f"{lease.id} was told of {lease.address} before that was durable")
@@ -464,9 +464,9 @@ class _Driver:
                 raise Broken(f"{lease.id} was told of {lease.address} and of {other.address}")
         if lease.lease not in node.let_go:
             node.owed[lease.lease] = lease.id
-        given = node.told.get(lease.id, ())
+        given = node.returned_leases.get(lease.id, ())
         if lease.lease not in given:
-            node.told[lease.id] = (*given, lease.lease)
+            node.returned_leases[lease.id] = (*given, lease.lease)
 
     def _close(self, link: int, reason: str) -> None:
         node = self._node

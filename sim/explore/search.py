@@ -131,7 +131,7 @@ class Search:
         self._transitions = 0
 
     def run(self, depth: int, states_max: int | None, turns: str = "") -> Result:
-        begin = told = time.perf_counter()
+        begin = last_progress = time.perf_counter()
         violation: str | None = None
         path: list[Step] = []
         reached = 0
@@ -153,8 +153,8 @@ class Search:
                         if state not in self._numbers:
                             self._judge(state, step)
                             self._add(state, index, step)
-                    if time.perf_counter() - told > PROGRESS_S:
-                        told = time.perf_counter()
+                    if time.perf_counter() - last_progress > PROGRESS_S:
+                        last_progress = time.perf_counter()
                         self._progress(f"{self._world.name}: {len(self._states)} states, depth {reached + 1}")
                 else:
                     reached += 1

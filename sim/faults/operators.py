@@ -89,7 +89,7 @@ def _wrong_range(world: World, fault: Fault) -> bool:
 
 
 @dataclass(eq=False)
-class _Told:
+class _AdderDies:
     """The host that adds a range dies for good when at most one other host knows the range."""
 
     world: World
@@ -107,7 +107,7 @@ class _Told:
 
 
 @dataclass(eq=False)
-class _Untold:
+class _AdderIsCutOff:
     """The host that adds a range is cut off just when it has succeeded."""
 
     world: World
@@ -137,9 +137,9 @@ def _range_add(world: World, fault: Fault) -> bool:
     for number, host in enumerate(adding):
         world.loop.after(1 + number * (fault.strength % 4) * 10, world.orders.add, host.name, new[number])
     if fault.strength % 5 == 4 and len(staying) > STAY:
-        world.traps.append(_Told(world, adding[0]))
+        world.traps.append(_AdderDies(world, adding[0]))
     elif fault.strength % 5 == 3:
-        world.traps.append(_Untold(world, adding[0], fault.for_ms))
+        world.traps.append(_AdderIsCutOff(world, adding[0], fault.for_ms))
     elif fault.strength % 3 == 0:
         world.loop.after(1 + fault.for_ms % 60, crash_for, world, adding[0].name, 1 + fault.for_ms // 4)
     return True

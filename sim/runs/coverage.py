@@ -241,7 +241,7 @@ class Marks(Checker):
             Grant: self._granted,
             Denied: self._denied,
             SpaceRequest: self._asked_for_space,
-            Rumour: self._told,
+            Rumour: self._rumour,
             Ranges: self._ranges,
             Promise: self._promised,
         }
@@ -300,7 +300,7 @@ class Marks(Checker):
         match body:
             case LeasePage(reached=reached) if reached:
                 self._mark("a list of leases took several pages")
-            case Denied(segments=segments) if len(segments) == donor.SEGMENTS_TOLD_MAX:
+            case Denied(segments=segments) if len(segments) == donor.DENIED_SEGMENTS_MAX:
                 self._mark("a refusal told a part only of what was granted")
             case Ranges(segments, _) if len(segments) == antientropy.SEGMENTS_MAX:
                 self._mark("anti-entropy told a difference in several messages")
@@ -348,7 +348,7 @@ class Marks(Checker):
         if not effects:
             self._mark("a donor was asked again with a request it had answered")
 
-    def _told(self, host: Host, envelope: Envelope, rumour: Rumour, effects: list[Effect]) -> None:
+    def _rumour(self, host: Host, envelope: Envelope, rumour: Rumour, effects: list[Effect]) -> None:
         if not effects:
             self._mark("a rumour was no news")
         for member in rumour.members:

@@ -28,7 +28,7 @@ SMALL: tuple[tuple[ModuleType, str, int], ...] = (
     (rounds, "WINDOW_MAX", 2),
     (leaving, "SEGMENTS_MAX", 8),
     (leaving, "GIFTS_MAX", 2),
-    (donor, "SEGMENTS_TOLD_MAX", 2),
+    (donor, "DENIED_SEGMENTS_MAX", 2),
     (donor, "HOUSEKEEPING_MAX", 2),
     (spreading, "PRINTS_PAGE", 5),
     (spreading, "SPANS_PAGE", 2),

@@ -63,8 +63,8 @@ def in_words(shrunk: Shrunk, file: Path, words: Words) -> str:
         lines.append(f"The seed is another, {seeds}, whose smaller world breaks the same rule.")
     if after.plan.asks is None:
         lines.append("The requests are drawn from the seed: written down one by one, the rule is not broken.")
-    lines += _told([_fault(fault) for fault in after.faults])
-    lines += _told([f"  {_seconds(ask.at_ms):>9}  {ask.host}: {words.verb(ask.verb)}" for ask in after.asked])
+    lines += _first_lines([_fault(fault) for fault in after.faults])
+    lines += _first_lines([f"  {_seconds(ask.at_ms):>9}  {ask.host}: {words.verb(ask.verb)}" for ask in after.asked])
     lines += [
         f"violation: {after.violation}",
         f"saved: {file}",
@@ -89,7 +89,7 @@ def _fault(fault: Fault) -> str:
     return f"  {_seconds(fault.at_ms):>9}  {fault.kind} ({kind.does}): {struck}, {size}"
 
 
-def _told(lines: list[str]) -> list[str]:
+def _first_lines(lines: list[str]) -> list[str]:
     more = len(lines) - LINES_MAX
     return lines if more <= 0 else [*lines[:LINES_MAX], f"             and {more} more"]
 

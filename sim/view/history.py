@@ -55,10 +55,11 @@ class History:
 
     def rows(self) -> list[Row]:
         """The latest entries, in order. Entries about the addresses take precedence if there is no room for all."""
-        told = _latest(
+        preferred = _latest(
             [*self._views(), *self._grants(), *self._leases(), *self._doubles(), *self._last_step()], ROWS_MAX
         )
-        return _latest([*_latest([*self._lives(), *self._clusters()], ROWS_MAX - len(told)), *told], ROWS_MAX)
+        others = _latest([*self._lives(), *self._clusters()], ROWS_MAX - len(preferred))
+        return _latest([*others, *preferred], ROWS_MAX)
 
     def _lives(self) -> Iterator[Row]:
         for name, lives in self._recorder.lives.items():

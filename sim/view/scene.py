@@ -209,8 +209,8 @@ class Scene:
         full = _short(self._words.answer(request.answer))
         if isinstance(request.answer, RingIpamError):
             return request.answer.code.replace("_", " "), full
-        told = [str(leased.lease.address) for _, leased in answers(request)]
-        return " and ".join(told) or "done", full
+        addresses = [str(leased.lease.address) for _, leased in answers(request)]
+        return " and ".join(addresses) or "done", full
 
     def _zoom(self, messages: list[list[Any]]) -> list[int]:
         """The initial section of time: the last events before a violation."""

@@ -82,7 +82,7 @@ def a_rest_travels(body: Body) -> bool:
     return isinstance(body, Grant) and bool(body.rests)
 
 
-def old_news_is_told(body: Body) -> bool:
+def old_news_is_sent(body: Body) -> bool:
     return isinstance(body, Ranges) and body.answer
 
 
@@ -129,7 +129,7 @@ def nobody_wants_to_inherit(body: Body) -> bool:
         danger("grant", granted, crashes=0),
         danger("claim", refused_as_it_is_in_use, waits=0, copies=0),
         danger("release-and-move", a_rest_travels, copies=0, requests=4),
-        danger("three-grants", old_news_is_told, requests=1),
+        danger("three-grants", old_news_is_sent, requests=1),
         danger("election-in-a-line", an_acceptor_tells_what_it_accepted, a_lower_ballot_comes_too_late, crashes=0),
         danger("newcomer", a_witness_vouches, granted, waits=0),
         danger(

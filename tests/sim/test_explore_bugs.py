@@ -269,6 +269,6 @@ def test_the_command_ends_with_1_and_the_way_there_if_something_is_broken(
 
     assert main(["explore", "--world", "claim", "--json"]) == 1
 
-    told = json.loads(capsys.readouterr().out)
-    assert "both lease 10.0.0.2" in told["violation"]
-    assert sorted(told["trace"]) == ["h1: claim 10.0.0.2 for web", "h2: allocate web"]
+    printed = json.loads(capsys.readouterr().out)
+    assert "both lease 10.0.0.2" in printed["violation"]
+    assert sorted(printed["trace"]) == ["h1: claim 10.0.0.2 for web", "h2: allocate web"]

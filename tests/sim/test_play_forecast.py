@@ -27,8 +27,8 @@ def sides(folder: Path, load_text: str, events: list[str], split_s: int, hosts: 
 
 
 def checked_forecasts(folder: Path, load_text: str, events: list[str], hosts: int = 1) -> list[Reserve]:
-    told = sides(folder, load_text, events, SHORT_S, hosts)
-    for short, long in zip(told, sides(folder, load_text, events, LONG_S, hosts), strict=True):
+    short_sides = sides(folder, load_text, events, SHORT_S, hosts)
+    for short, long in zip(short_sides, sides(folder, load_text, events, LONG_S, hosts), strict=True):
         if short.forecast == "never runs dry":
             assert long.lasted_ms is None
         elif short.forecast == "close":
@@ -38,7 +38,7 @@ def checked_forecasts(folder: Path, load_text: str, events: list[str], hosts: in
             slack_ms = 3_000 + short.would_last_ms // 5
             lasted_ms = LONG_S * 1_000 if long.lasted_ms is None else long.lasted_ms
             assert lasted_ms == pytest.approx(min(short.would_last_ms, LONG_S * 1_000), abs=slack_ms)
-    return told
+    return short_sides
 
 
 @pytest.mark.parametrize(
@@ -128,6 +128,6 @@ def test_the_forecast_for_a_drawn_load_comes_true(tmp_path: Path, seed: int) -> 
         f'at = "{draw.randint(0, 30)}s", starts_per_minute = {draw.randint(0, 60)}, on = "b", for = "20s"',
     ]
 
-    told = checked_forecasts(tmp_path, "\n".join(lines), events, hosts=draw.randint(1, 2))
+    short_sides = checked_forecasts(tmp_path, "\n".join(lines), events, hosts=draw.randint(1, 2))
 
-    assert all(side.forecast or side.lacked for side in told)
+    assert all(side.forecast or side.lacked for side in short_sides)

@@ -26,7 +26,7 @@ def owner_of_all() -> Solo:
     return solo
 
 
-def told_position(solo: Solo) -> Position:
+def sent_position(solo: Solo) -> Position:
     """The latest position in its history that the peer has told B."""
     solo.sent.clear()
     solo.wait(3_000)
@@ -59,7 +59,7 @@ def restarted_with_verify() -> tuple[Solo, Position]:
     """A member of a ring of two that was restarted with `--on-restart verify`, and its latest position known to B."""
     solo = owner_of_all()
     solo.receive(B, request(1, solo))
-    known = told_position(solo)
+    known = sent_position(solo)
     solo.settings = replace(solo.settings, verify=True)
     solo.restart()
     return solo, known

@@ -242,9 +242,9 @@ class SharedDocuments:
         if rumour is not None:
             self._rumours.add(rumour, source)
         else:
-            for told, page in pages_of(news):
+            for on_page, page in pages_of(news):
                 self._rumours.begin(
-                    segments=(), members=(), source="" if source == self._me else source, documents=told, page=page
+                    segments=(), members=(), source="" if source == self._me else source, documents=on_page, page=page
                 )
 
     def _add(self, new: DocumentVersion) -> bool:

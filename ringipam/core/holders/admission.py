@@ -28,7 +28,7 @@ class Custodian(NamedTuple):
     """The peer that says it keeps a lease from another ring; "" if no peer does (lasting/other_ring.py)."""
 
     peer: str
-    is_untold: bool = False
+    is_unreported: bool = False
     """The owner of the address did not know of the lease when the peer said so."""
 
 
@@ -142,12 +142,12 @@ class Admission(Part):
 
     def is_brought(self, lease: Lease, custodian: Custodian) -> bool:
         """Whether another host has already brought or kept the lease, so that this host may forget it."""
-        is_kept = bool(custodian.peer) and not custodian.is_untold and not self.members.gone(custodian.peer)
+        is_kept = bool(custodian.peer) and not custodian.is_unreported and not self.members.gone(custodian.peer)
         return is_kept or self._is_lasting(lease)
 
     def stands_by(self, lease: Lease, custodian: Custodian) -> bool:
         """Whether this host stands by: another host is about to tell the owner of the lease, and could still fail."""
-        is_busy = custodian.is_untold and self.members.reachable(custodian.peer)
+        is_busy = custodian.is_unreported and self.members.reachable(custodian.peer)
         return is_busy and not self.members.gone(custodian.peer) and not self._is_lasting(lease)
 
     def _is_lasting(self, lease: Lease) -> bool:
@@ -156,7 +156,7 @@ class Admission(Part):
 
     def must_keep_again(self, lease: Lease, custodian: Custodian, kept_here: Collection[str]) -> bool:
         """Whether the others rely on this host to keep a lease, but its disk is too old to know that."""
-        return custodian.peer == self.me and custodian.is_untold and lease.lease not in kept_here
+        return custodian.peer == self.me and custodian.is_unreported and lease.lease not in kept_here
 
     def may_bring(self, lease: Lease) -> bool:
         """Whether a lease from another ring may become a lasting lease here.

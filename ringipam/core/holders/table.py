@@ -383,7 +383,7 @@ class AddressTable:
         """Let other hosts' own addresses rest before a grant. The asker may not have heard of them (S37)."""
         needed = self._unleased.needed
         for address in among(needed, *span):
-            if needed[address].use == OWN and not self._unleased.has_told_as_own(asker, address):
+            if needed[address].use == OWN and not self._unleased.reports_as_own(asker, address):
                 self.await_host(address)
 
     def reserve(self, lease: Lease) -> None:

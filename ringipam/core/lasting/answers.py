@@ -53,10 +53,10 @@ class LastingAnswers(Part):
         elif error is None:
             unreached = tuple(map(self.members.title, self._servers.unreached(lease)))
             self._unconfirmed.answer(request, Leased(as_claimed(lease), answer.new, unreached))
-        elif answer.new and self._servers.is_served(lease) and not self._lasting.was_told(lease):
+        elif answer.new and self._servers.is_served(lease) and not self._lasting.was_returned(lease):
             # The machine cannot get the address.
             undone = partial(self._undone, request, lease, error)
-            self._lasting.end([lease], undone, is_wanted=lambda: not self._lasting.was_told(lease))
+            self._lasting.end([lease], undone, is_wanted=lambda: not self._lasting.was_returned(lease))
         else:
             self._unconfirmed.answer(request, error)
 

@@ -3,7 +3,7 @@
 All hosts of the old ring know these leases. The first host that joins the new ring asks for all of them:
 
     brought ── nobody has the address ────────────────────────▶ a lasting lease again
-       └────── somebody has it, or its owner cannot be asked ──▶ kept, untold ── the owner knows ──▶ kept
+       └────── somebody has it, or its owner cannot be asked ──▶ kept, unreported ── the owner knows ──▶ kept
 
 A *kept* lease is a lease of this host, its *custodian*. It is a conflict until the owner grants the address or an
 operator resolves it. The custodian names itself in a shared document. So hosts that come later do not raise the
@@ -41,7 +41,7 @@ ASKED_MAX = 64
 """How many addresses are asked for at the same time."""
 NEXT_MS = 100
 """How soon the next addresses are asked for. Until then, their owners can issue them."""
-UNTOLD = " untold"
+UNREPORTED = " untold"
 """Follows the custodian's id in the shared document, until the owner of the address knows of the lease."""
 
 
@@ -196,22 +196,22 @@ class LeasesFromOtherRing(Part):
 
         If they forgot it earlier and this host failed, nobody would keep the owner from issuing the address (S36).
         """
-        if self._has(kept) and self._is_untold(kept):
+        if self._has(kept) and self._is_unreported(kept):
             return False
         self._publish(kept, self.me)
         self._kept_here.discard(kept.lease)
         self.effects.drop(keys.KEPT_HERE.of(kept.lease))
         return True
 
-    def _is_untold(self, kept: Lease) -> bool:
+    def _is_unreported(self, kept: Lease) -> bool:
         owner = self.possession.ring.at(kept.at).owner
-        return owner != self.me and bool(self._disputes.untold(owner, kept.span))
+        return owner != self.me and bool(self._disputes.unconfirmed(owner, kept.span))
 
     def _published(self, lease: Lease) -> Custodian:
-        custodian, untold, _ = self.shared.of(KEPT).text(lease.lease).partition(UNTOLD)
+        custodian, unreported, _ = self.shared.of(KEPT).text(lease.lease).partition(UNREPORTED)
         if custodian in self.former.left_behind:
             return Custodian("")  # this host has kept it before, and has given it back to the other ring
-        return Custodian(custodian, bool(untold))
+        return Custodian(custodian, bool(unreported))
 
     def _publish(self, kept: Lease, custodian: str) -> None:
         with suppress(RequestError):  # with too many documents, later hosts keep the lease, too
@@ -229,7 +229,7 @@ class LeasesFromOtherRing(Part):
     def _insist_on(self, lease: Lease) -> None:
         """Keep a lease as this host's own, and tell the hosts that come later from the old ring."""
         self.table.end_reservation(lease.at)
-        self._publish(lease, f"{self.me}{UNTOLD}")
+        self._publish(lease, f"{self.me}{UNREPORTED}")
         self._note_kept(lease)
         lease = lease.changed({KEPT_BY: self.settings.name})
         # An operator has to release the lease here, so the list must show this host.

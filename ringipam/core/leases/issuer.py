@@ -49,7 +49,7 @@ class Issuer(Part):
         leased = self.save_labels(found) if isinstance(found, Leased) else self.issue(verb, found, alone=alone)
         if alone and not leased.new and isinstance(verb, ClaimAddress):
             leased = Leased(self._lasting.share_claimed(leased.lease), new=False)
-        return self.told(leased)
+        return self.note_answer(leased)
 
     def issue(self, verb: SingleRequest, found: Vacancy, *, alone: bool = True) -> Leased:
         address = found.address
@@ -93,7 +93,7 @@ class Issuer(Part):
             self.table.relabel(leased.lease)
         return leased
 
-    def told(self, leased: Leased) -> Leased:
+    def note_answer(self, leased: Leased) -> Leased:
         """Note that a holder is told its lease, which lost data may have ended (S27)."""
         if leased.lease.lease <= self.history.issued_after and self.settings.copies:
             self.history.note_answer(leased.lease)

@@ -74,9 +74,9 @@ class Keepers(Part):
         """Dead member → volunteer → its promise."""
         self._turns_ms: dict[LastLink, int] = {}
         """When this host volunteers for each member that it keeps."""
-        self._told: dict[LastLink, None] = {}
-        self._told_links: set[int] = set()
-        """The links over which all of `_told` was sent."""
+        self._own_promises: dict[LastLink, None] = {}
+        self._informed_links: set[int] = set()
+        """The links over which all of `_own_promises` was sent."""
         self._duties: Duties | None = None
         self._duties_at = 0
         """`Members.route_changes`, when `_duties` was computed."""
@@ -175,18 +175,18 @@ class Keepers(Part):
     def volunteer(self) -> None:
         """Tell the neighbours which members this host keeps, once it is this host's turn."""
         self.duties()
-        if not (self._kept_links or self._turns_ms or self._told):
+        if not (self._kept_links or self._turns_ms or self._own_promises):
             return
         self._turns_ms = {last: self._turns_ms.get(last) or self._turn_ms(last.peer) for last in self._kept_links}
         due = [last for last, turn_ms in self._turns_ms.items() if turn_ms <= self.effects.now]
-        news = [last for last in due if last not in self._told]
-        self._told = {last: None for last in (*self._told, *news) if not self._is_outdated(last)}
+        news = [last for last in due if last not in self._own_promises]
+        self._own_promises = {last: None for last in (*self._own_promises, *news) if not self._is_outdated(last)}
         links = {self._linked[neighbour]: neighbour for neighbour in self._neighbours()}
         for link, neighbour in links.items():
-            unknown = news if link in self._told_links else list(self._told)
+            unknown = news if link in self._informed_links else list(self._own_promises)
             if unknown:
                 self.effects.send(neighbour, Volunteer(tuple(unknown[: limits.MEMBERS_MAX])))
-        self._told_links = set(links)
+        self._informed_links = set(links)
 
     def _turn_ms(self, peer: str) -> int:
         own = self._distance(self.me, peer)

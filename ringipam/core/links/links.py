@@ -84,7 +84,7 @@ class Links(Part):
         self.put_off = ""
         """The first host whose ring this host did not join at once. This process then helps to form no other ring."""
         self._peers_first_until_ms = 0
-        self._told = BeforeRing()
+        self._before_ring = BeforeRing()
         self._newer: set[str] = set()
         """The peers for which this host has logged that it ignores their newer messages."""
         self._neighbours: list[str] | None = None
@@ -236,9 +236,9 @@ class Links(Part):
 
     def tell(self, waits_for: str, named: tuple[str, ...]) -> None:
         """Greet again if a host without a ring has news, such as its first lease."""
-        has_leases = self._told.has_leases or (len(self.leases) > 0 and not self.former.rejoining)
-        if (news := BeforeRing(has_leases, waits_for, named)) != self._told:
-            self._told = news
+        has_leases = self._before_ring.has_leases or (len(self.leases) > 0 and not self.former.rejoining)
+        if (news := BeforeRing(has_leases, waits_for, named)) != self._before_ring:
+            self._before_ring = news
             self.greet_all()
 
     def greet(self, peer: str) -> None:
@@ -254,7 +254,7 @@ class Links(Part):
             self._say_hello(self._by_peer[peer])
 
     def _say_hello(self, link: int) -> None:
-        before_ring = BeforeRing() if self.possession.cluster else self._told
+        before_ring = BeforeRing() if self.possession.cluster else self._before_ring
         hello = Hello(
             PROTOCOL_MIN,
             PROTOCOL_MAX,

@@ -168,7 +168,7 @@ class Confirmation(Part):
         """The members that may know a gateway, a pool or an own address which this host would issue (S37, S40)."""
         history, here = self.history, self.unleased.reports.hash_for_start
         history.differing = {
-            peer: told for peer, told in history.differing.items() if told and here(peer) not in (b"", told)
+            peer: theirs for peer, theirs in history.differing.items() if theirs and here(peer) not in (b"", theirs)
         }
         return [peer for peer in history.others() if peer in history.differing] if history.differing else []
 

@@ -38,11 +38,11 @@ class Reports:
         documents, further = self._shared.of(kind), self._me + FURTHER
         wanted = {self._me: content, further: ""}
         if is_on_hold:
-            told = read_needs(documents.text(self._me))
+            published = read_needs(documents.text(self._me))
             new = {
                 at: use
                 for at, use in read_needs(content).items()
-                if at not in told or (use in HERE and use != told[at])
+                if at not in published or (use in HERE and use != published[at])
             }
             wanted = {further: write_needs([new])} if self._shared.compared else {}
         has_news = any(documents.text(subject) != text for subject, text in wanted.items())
@@ -52,8 +52,8 @@ class Reports:
 
     def _addresses_of(self, kind: Kind[str], peer: str) -> dict[int, str]:
         """The addresses in both documents of `tell`."""
-        told, further = (read_needs(self._shared.of(kind).text(peer + end)) for end in ("", FURTHER))
-        return told | {at: use for at, use in further.items() if use == LOST or told.get(at) not in HERE}
+        published, further = (read_needs(self._shared.of(kind).text(peer + end)) for end in ("", FURTHER))
+        return published | {at: use for at, use in further.items() if use == LOST or published.get(at) not in HERE}
 
     def of(self, peer: str) -> tuple[DocumentVersion, ...]:
         """The documents in which a peer reports the addresses that it needs itself."""

@@ -63,7 +63,7 @@ class Records(Part):
             self._rules.check_verified()
         self.leases.asked[lease.lease] = self.effects.now  # it may be for a new container with the same id
         leased = self._issuer.save_labels(Leased(lease if wanted == lease else wanted, new=False))
-        self.effects.reply(request, self._issuer.told(leased))
+        self.effects.reply(request, self._issuer.note_answer(leased))
 
     def _record_new(self, request: int, verb: RecordLease) -> None:
         may_begin = self._rules.may_begin_by_routes(
@@ -78,7 +78,7 @@ class Records(Part):
             return
         claim = Allocate(verb.id, None, 0, verb.class_, verb.labels)
         leased = self._issuer.issue(claim, Vacancy(verb.address, enclosing(verb.address, verb.prefix_len)))
-        self.effects.reply(request, self._issuer.told(leased))
+        self.effects.reply(request, self._issuer.note_answer(leased))
 
     def _check(self, request: int, verb: RecordLease, *, is_searching: bool) -> None:
         """End a dry run. A member can have the address although no route leads to it.

@@ -138,16 +138,16 @@ class Dhcp(LastingHooks):
 
     def _allowed(self) -> dict[str, Pool]:
         """The parts of these pools that all members know of. A pool may have got another size since."""
-        told = [subnet for subnet in self.holders.machines.dhcp.get(self.me, ()) if subnet not in self._notice.unknown]
+        published = self.holders.machines.dhcp.get(self.me, ())
+        known = [subnet for subnet in published if subnet not in self._notice.unknown]
         allowed = {}
         for name, pool in self._wanted().items():
-            if any(subnet.range.covers(pool.subnet.range) for subnet in told):
+            if any(subnet.range.covers(pool.subnet.range) for subnet in known):
                 allowed[name] = pool
             else:
-                parts = (subnet for subnet in told if pool.subnet.range.covers(subnet.range))
-                allowed |= {
-                    f"{name} {subnet}": replace(pool, cidr=str(subnet)) for subnet in parts
-                }  # only the values count
+                parts = (subnet for subnet in known if pool.subnet.range.covers(subnet.range))
+                # Only the values count.
+                allowed |= {f"{name} {subnet}": replace(pool, cidr=str(subnet)) for subnet in parts}
         return allowed
 
     def _publish(self, is_settled: bool, has_server: bool) -> None:
@@ -161,17 +161,17 @@ class Dhcp(LastingHooks):
             if not is_settled:
                 return
             self._notice.publish(())  # it begins again like a new one
-        told = {str(subnet) for subnet in self.holders.machines.dhcp.get(self.me, ())}
+        published = {str(subnet) for subnet in self.holders.machines.dhcp.get(self.me, ())}
         wanted = {str(pool.subnet) for pool in self._wanted().values()}
-        new = (wanted - told) | set(map(str, self._notice.unknown))
+        new = (wanted - published) | set(map(str, self._notice.unknown))
         others = self.members.others()
         if not self._servers.may_begin_here():
             # What ends now cannot begin again, and a network may only be away for a moment.
             keeps_serving = has_server and self.members.me.standing is Standing.MEMBER
-            wanted = told if keeps_serving else {str(pool.subnet) for pool in self._allowed().values()}
+            wanted = published if keeps_serving else {str(pool.subnet) for pool in self._allowed().values()}
         self._warn_of_delay(new, others)
-        still = {str(pool.subnet) for pool in self._served.values()} if is_settled else told
-        if (now := wanted | still) != told:
+        still = {str(pool.subnet) for pool in self._served.values()} if is_settled else published
+        if (now := wanted | still) != published:
             self._notice.publish(now)
 
     def _warn_of_delay(self, new: set[str], others: Iterable[str]) -> None:
@@ -205,7 +205,7 @@ class Dhcp(LastingHooks):
         """Answer the daemon if there are changes, or if somebody waits for its server."""
         if not self._parked.open or (self.history.on_hold and not self.history.fenced):
             return  # a fenced host ends its server
-        told = self.holders.machines.dhcp.get(self.me, ())
+        published = self.holders.machines.dhcp.get(self.me, ())
         served = self._allowed()
         is_new = self._is_new or served != self._served
         if is_new:
@@ -221,7 +221,7 @@ class Dhcp(LastingHooks):
         self._parked.answer_all(
             DhcpChanges(
                 number=self._number,
-                published=bool(told),
+                published=bool(published),
                 all=self._is_new,
                 pools=self._served,
                 changes=changes,

@@ -35,7 +35,7 @@ class Declaration(Struct, frozen=True):
 class Declarations(Part):
     def __init__(self, peer: Peer) -> None:
         super().__init__(peer.state)
-        self._told: DeclareNode | None = None
+        self._from_daemon: DeclareNode | None = None
         self._slots = self.shared.of(NODE_SLOTS.read_by(as_json(Declaration)))
 
     @override
@@ -43,8 +43,8 @@ class Declarations(Part):
         return {DeclareNode: self._note}
 
     def _note(self, request: int, verb: DeclareNode) -> None:
-        if verb != self._told:
-            self._told = verb
+        if verb != self._from_daemon:
+            self._from_daemon = verb
             self.timers.stir()
         self.effects.reply(request, None)
 
@@ -85,8 +85,8 @@ class Declarations(Part):
     def _text(self, before: Declaration | None) -> str:
         """Return what to declare. Until the API server names a UID, the peer stays the Node that it was."""
         node: Declaration | DeclareNode | None = before
-        if self._told is not None and (self._told.uid or before is None):
-            node = self._told
+        if self._from_daemon is not None and (self._from_daemon.uid or before is None):
+            node = self._from_daemon
         if node is None or not self.settings.kubernetes_remove_deleted:
             return ""
         return json.encode(Declaration(node.cluster, node.uid, any(map(is_made_by_hand, self.leases)))).decode()

@@ -68,7 +68,7 @@ class Glances(Part):
 
     @override
     def messages(self) -> Messages:
-        return {GlanceQuery: self._asked, Glance: self._told, Knock: self._knocked_at, Knocked: self._knocks.answered}
+        return {GlanceQuery: self._asked, Glance: self._heard, Knock: self._knocked_at, Knocked: self._knocks.answered}
 
     @override
     def verbs(self) -> Verbs:
@@ -157,7 +157,7 @@ class Glances(Part):
         self._is_asking, self._round_ms = True, self.effects.now + self._refresh_ms * 4 // 5
         self._rounds.ask(self.members.others(), GlanceQuery, ANSWER_MS, self._round_ended)
 
-    def _told(self, sender: str, glance: Glance) -> None:
+    def _heard(self, sender: str, glance: Glance) -> None:
         if glance.number == self._rounds.last and sender in self.members:
             self._known[sender] = glance, self.effects.now
             self._silent.discard(sender)

@@ -335,5 +335,5 @@ class Spares(Part):
             bits &= ~bit
         self.table.relabel(lease.changed({MARKED: mark_of(bits)}))
         if verb.on:  # the disk may be old, and its replica would replace this lease (S27)
-            self._issuer.told(Leased(lease, new=False))
+            self._issuer.note_answer(Leased(lease, new=False))
         self.effects.reply(request, None)

@@ -21,13 +21,13 @@ class NeighbourExchange(Part):
 
     @override
     def messages(self) -> Messages:
-        return {Neighbours: self._told}
+        return {Neighbours: self._received}
 
     @override
     def verbs(self) -> Verbs:
         return {ShareNeighbours: self._share}
 
-    def _told(self, _: str, message: Neighbours) -> None:
+    def _received(self, _: str, message: Neighbours) -> None:
         for neighbour in message.known[: KNOWN_MAX - len(self._known)]:
             self._known[neighbour.address] = neighbour, self.effects.now
 

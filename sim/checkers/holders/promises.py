@@ -123,28 +123,28 @@ class RecoveryKeepsWhatWasTold(Checker):
     def __init__(self, world: BareWorld, uses: EachAddressHasOneUser) -> None:
         super().__init__(world)
         self._uses = uses
-        self._told: dict[str, set[str]] = {}
+        self._returned: dict[str, set[str]] = {}
         """Host → the numbers of these leases."""
 
     @override
     def wiped(self, host: Host) -> None:
-        self._told[host.name] = set()
+        self._returned[host.name] = set()
 
     @override
     def restarted(self, host: Host) -> None:
         if host.name in self.world.doubts.copies:  # it cannot tell the work of a clone from data that it has lost
-            self._told.pop(host.name, None)
+            self._returned.pop(host.name, None)
 
     @override
     def answered(self, request: Request) -> None:
-        if request.host in self._told:
-            self._told[request.host].update(leased.lease.lease for _, leased in answers(request))
+        if request.host in self._returned:
+            self._returned[request.host].update(leased.lease.lease for _, leased in answers(request))
 
     @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
-        if not self._told.get(host.name) or not restores(changes):
+        if not self._returned.get(host.name) or not restores(changes):
             return
-        dropped = self._told[host.name] & {change.lease for change in changes if isinstance(change, DropLease)}
+        dropped = self._returned[host.name] & {change.lease for change in changes if isinstance(change, DropLease)}
         kept = {(change.lease.id, change.lease.span) for change in changes if isinstance(change, PutLease)}
         for use in self._uses.on(host.name):
             if use.lease is not None and use.lease.lease in dropped and (use.holder, use.span) not in kept:

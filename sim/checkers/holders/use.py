@@ -107,9 +107,9 @@ class EachAddressHasOneUser(Checker):
         self.excuses: list[Callable[[Use, Use], str]] = []
         """Each says why docs/safety.md allows a new use beside an old one, if one is of its kind, or returns ""."""
         self.lapses: list[Lapse] = []
-        self._told: dict[str, Use] = {}
+        self._uses: dict[str, Use] = {}
         """Number of the lease → its use."""
-        self._told_in: dict[str, str] = {}
+        self._returned_in: dict[str, str] = {}
         """Number of the lease → the ring in which it was told."""
         self._releases: list[Request] = []
         self._rings = _Rings()
@@ -141,7 +141,7 @@ class EachAddressHasOneUser(Checker):
 
     def users(self, span: Range) -> Iterator[Use]:
         """Everybody who uses an address of this span now."""
-        for use in list(self._told.values()):
+        for use in list(self._uses.values()):
             if use.span.intersect(span) is not None and not self.is_off(self._known_by(use)):
                 yield use
         for address in range(*span):
@@ -154,15 +154,15 @@ class EachAddressHasOneUser(Checker):
 
     def on(self, host: str) -> list[Use]:
         """The containers and blocks of a host."""
-        return [use for use in self._told.values() if use.host == host]
+        return [use for use in self._uses.values() if use.host == host]
 
     def held(self, holder: str) -> list[Use]:
-        return [use for use in self._told.values() if use.holder == holder]
+        return [use for use in self._uses.values() if use.holder == holder]
 
     def stop(self, use: Use) -> None:
         """A container ends without a release: its machine reboots, or an operator stops it."""
         if use.lease is not None:
-            self._told.pop(use.lease.lease, None)
+            self._uses.pop(use.lease.lease, None)
 
     @override
     def asked(self, request: Request) -> None:
@@ -171,9 +171,9 @@ class EachAddressHasOneUser(Checker):
             self._forced.append(verb.peers)
         if releases(verb) or isinstance(verb, RemoveMachine):
             self._releases.append(request)
-            for number, use in list(self._told.items()):
+            for number, use in list(self._uses.items()):
                 if self._ends(request, use):
-                    del self._told[number]
+                    del self._uses[number]
 
     @override
     def acted(self, host: Host, event: Event | None, effects: list[Effect]) -> None:
@@ -215,16 +215,16 @@ class EachAddressHasOneUser(Checker):
                 continue  # their kernels say when they are used
             use = self._use(request.host, lease)
             since = (release for release in self._releases if release.open or release.asked_ms >= request.asked_ms)
-            if lease.lease in self._told and isinstance(verb, ClaimAddress) and lease.id.startswith(BRIDGE):
-                self._told[lease.lease] = use._replace(lease=replace(lease, class_=STATIC))  # no list has to name it
-            if lease.lease in self._told or any(self._ends(release, use) for release in since):
+            if lease.lease in self._uses and isinstance(verb, ClaimAddress) and lease.id.startswith(BRIDGE):
+                self._uses[lease.lease] = use._replace(lease=replace(lease, class_=STATIC))  # no list has to name it
+            if lease.lease in self._uses or any(self._ends(release, use) for release in since):
                 continue
             self.begins(use)
             self._meets(use, self._leased_groups(use))
             if use.host and leased.new and (not isinstance(verb, ClaimAddress) or verb.is_new):
                 self._check_promises(use)
-            self._told[lease.lease] = use
-            self._told_in[lease.lease] = self._ring(request.host)
+            self._uses[lease.lease] = use
+            self._returned_in[lease.lease] = self._ring(request.host)
             self._former.setdefault(lease.at, set()).add(lease.id)
 
     def _use(self, host: str, lease: Lease) -> Use:
@@ -303,7 +303,7 @@ class EachAddressHasOneUser(Checker):
     def _is_unanswered(self, owner: Host, address: int) -> bool:
         """Whether a host has leased an address already, and the answer still waits for its disk."""
         leases = owner.peer.leases.values() if owner.peer is not None else ()
-        return any(address in lease.span and lease.lease not in self._told for lease in leases)
+        return any(address in lease.span and lease.lease not in self._uses for lease in leases)
 
     @override
     def crashed(self, host: Host) -> None:
@@ -442,7 +442,7 @@ class EachAddressHasOneUser(Checker):
         if use.host:
             return self._ring(use.host)
         assert use.lease is not None
-        return self._told_in.get(use.lease.lease, self._ring(use.lease.host))
+        return self._returned_in.get(use.lease.lease, self._ring(use.lease.host))
 
     @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:

@@ -9,7 +9,7 @@ from sim.world.cluster import BareWorld
 from sim.world.host import Host
 
 POLL_MS = 500
-TOLD_MS = 7_000
+REPORTED_MS = 7_000
 """A fenced host tells the owners every five seconds until they confirm."""
 
 
@@ -33,7 +33,7 @@ class DoubtfulIsListed(Checker):
                 for other, address in self._owned_elsewhere(host):
                     key = (host.settings.peer, other.settings.peer, address)
                     found[key] = self._since.get(key, world.loop.now)
-                    if world.loop.now - found[key] > TOLD_MS:
+                    if world.loop.now - found[key] > REPORTED_MS:
                         self._look(host, other, address)
         self._since = found
 

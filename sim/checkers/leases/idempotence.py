@@ -22,20 +22,20 @@ Key = tuple[str, int, int, str]
 class SameAnswerAgain(Checker):
     def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
-        self._told: dict[tuple[str, str, str, str], Lease] = {}  # host, id, subnets and network → lease
+        self._returned: dict[tuple[str, str, str, str], Lease] = {}  # host, id, subnets and network → lease
 
     @override
     def asked(self, request: Request) -> None:
         if releases(request.verb):
-            for key, lease in list(self._told.items()):
+            for key, lease in list(self._returned.items()):
                 if key[0] == request.host and frees(request.verb, lease):
-                    del self._told[key]
+                    del self._returned[key]
 
     @override
     def wiped(self, host: Host) -> None:
         kept = host.disk.durable.leases
-        for key in [key for key, lease in self._told.items() if key[0] == host.name and lease.lease not in kept]:
-            del self._told[key]
+        for key in [key for key, lease in self._returned.items() if key[0] == host.name and lease.lease not in kept]:
+            del self._returned[key]
 
     @override
     def answered(self, request: Request) -> None:
@@ -48,10 +48,14 @@ class SameAnswerAgain(Checker):
         first = verb.subnet or f"any of IPv{family_of(lease.at)}"
         subnets = " or ".join(map(str, (first, *(source.subnet for source in verb.instead))))
         key = (request.host, verb.id, subnets, verb.labels.get(NETWORK, ""))
-        shared = [other for other, told in self._told.items() if told.lease == lease.lease and other[:3] == key[:3]]
+        shared = [
+            other
+            for other, returned in self._returned.items()
+            if returned.lease == lease.lease and other[:3] == key[:3]
+        ]
         if verb.same and any(other[3] not in ("", key[3]) for other in shared):
             self.fail(f"{request.host} gave two interfaces of {verb.id} one address, {lease.address}")
-        before = self._told.setdefault(key, lease)
+        before = self._returned.setdefault(key, lease)
         if before.lease != lease.lease:
             self.fail(f"{request.host} gave {verb.id} a second lease ({lease.address}) in the same subnet")
 

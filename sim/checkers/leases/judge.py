@@ -18,7 +18,7 @@ COPIED_MS = 3_000 + TAIL_MS
 owner's message, which can be on its way for some seconds."""
 
 
-class _Told(NamedTuple):
+class _Held(NamedTuple):
     host: str
     id: str
     lease: str
@@ -29,17 +29,17 @@ class NobodyWasToldTwice(Checker):
 
     def __init__(self, world: BareWorld) -> None:
         super().__init__(world)
-        self._told: dict[int, _Told] = {}
+        self._held: dict[int, _Held] = {}
         self._leases: dict[str, Lease] = {}
-        self._told_ms: dict[str, int] = {}  # lease → when its user was first told
-        self._expected: dict[int, list[tuple[int, _Told]]] = {}  # the expected entries of each requested list
+        self._returned_ms: dict[str, int] = {}  # lease → when its user was first told
+        self._expected: dict[int, list[tuple[int, _Held]]] = {}  # the expected entries of each requested list
 
     @override
     def wiped(self, host: Host) -> None:
         """The containers of a lost disk run on, and the host cannot release addresses that it no longer knows."""
-        for address, told in list(self._told.items()):
-            if told.host == host.name and told.lease not in host.disk.durable.leases:
-                self._told[address] = told._replace(host=f"{host.name} before it lost its disk")
+        for address, held in list(self._held.items()):
+            if held.host == host.name and held.lease not in host.disk.durable.leases:
+                self._held[address] = held._replace(host=f"{host.name} before it lost its disk")
 
     @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
@@ -47,25 +47,25 @@ class NobodyWasToldTwice(Checker):
         for change in changes:
             if isinstance(change, PutRound) and change.round.done:
                 gone = {other.name for other in self.world.hosts.values() if not other.wanted}
-                for address, told in list(self._told.items()):
-                    former = told.host not in self.world.hosts
-                    if (former or told.host in gone) and any(address in taken for taken in change.round.taken):
-                        del self._told[address]
+                for address, held in list(self._held.items()):
+                    former = held.host not in self.world.hosts
+                    if (former or held.host in gone) and any(address in taken for taken in change.round.taken):
+                        del self._held[address]
 
     @override
     def asked(self, request: Request) -> None:
         verb = request.verb
         if releases(verb):
-            for address, told in list(self._told.items()):
-                if told.host == request.host and frees(verb, self._leases[told.lease]):
-                    del self._told[address]
+            for address, held in list(self._held.items()):
+                if held.host == request.host and frees(verb, self._leases[held.lease]):
+                    del self._held[address]
         elif isinstance(verb, Leases) and verb.id is None:
             asked = self._members(request.host) if verb.cluster else {request.host}
             is_wanted = verb.where.predicate()
             self._expected[request.number] = [
-                (address, told)
-                for address, told in self._told.items()
-                if told.host in asked and is_wanted(self._leases[told.lease])
+                (address, held)
+                for address, held in self._held.items()
+                if held.host in asked and is_wanted(self._leases[held.lease])
             ]
 
     def _members(self, host: str) -> set[str]:
@@ -89,32 +89,32 @@ class NobodyWasToldTwice(Checker):
             case LeaseList(leases, missing, copied) if request.number in self._expected:
                 shown = {lease.lease for lease in leases}
                 ages = dict(copied)
-                for address, told in self._expected.pop(request.number):
-                    if self._is_device(address, told):
+                for address, held in self._expected.pop(request.number):
+                    if self._is_device(address, held):
                         continue
-                    if told.host in ages:
-                        known_ms = self.world.loop.now - 1_000 * (ages[told.host] + 1) - COPIED_MS
+                    if held.host in ages:
+                        known_ms = self.world.loop.now - 1_000 * (ages[held.host] + 1) - COPIED_MS
                         # After a clock has jumped, the age is wrong.
-                        if self.world.clocks_stepped or self._told_ms[told.lease] > known_ms:
+                        if self.world.clocks_stepped or self._returned_ms[held.lease] > known_ms:
                             continue
-                    if told.lease not in shown and told.host not in missing and self._told.get(address) == told:
+                    if held.lease not in shown and held.host not in missing and self._held.get(address) == held:
                         text = address_text(address)
-                        self.fail(f"{request.host} does not list {text}, which {told.id} holds on {told.host}")
+                        self.fail(f"{request.host} does not list {text}, which {held.id} holds on {held.host}")
 
-    def _is_device(self, address: int, told: _Told) -> bool:
+    def _is_device(self, address: int, held: _Held) -> bool:
         """A device has a lasting lease. As with users, a host lists it only once it has heard of it.
 
         That holds for its own host too, which forgets the lasting leases when it becomes a new peer (strict seed 2052).
         """
         known = (host.disk.durable.register.get(address) for host in self.world.hosts.values())
-        return any(registration is not None and registration.lease.lease == told.lease for registration in known)
+        return any(registration is not None and registration.lease.lease == held.lease for registration in known)
 
     def _hold(self, host: str, lease: Lease) -> None:
-        now = _Told(host, lease.id, lease.lease)
+        now = _Held(host, lease.id, lease.lease)
         self._leases[lease.lease] = lease
-        self._told_ms.setdefault(lease.lease, self.world.loop.now)
-        before = self._told.setdefault(lease.at, now)
+        self._returned_ms.setdefault(lease.lease, self.world.loop.now)
+        before = self._held.setdefault(lease.at, now)
         if before.lease == now.lease:
-            self._told[lease.at] = now  # the host may have it back from a replica
+            self._held[lease.at] = now  # the host may have it back from a replica
         elif not self.world.doubts.excuses_lease(lease.at):
             self.fail(f"{lease.address} was told to {now.id} on {now.host}, and {before.id} on {before.host} holds it")

@@ -54,8 +54,8 @@ class RangesAreAgreedOn(Checker):
             has = _ranges(host)
             if has != _ranges(members[0]):
                 self.fail(f"{host.name} manages {has}, {members[0].name} {_ranges(members[0])}")
-            for new, told_by in self._confirmed.items():
-                if new not in has and told_by in peers:  # a range that only a dead host knew is lost
+            for new, confirmed_by in self._confirmed.items():
+                if new not in has and confirmed_by in peers:  # a range that only a dead host knew is lost
                     self.fail(f"{new} was added, and {host.name} does not know it")
 
 

@@ -65,9 +65,9 @@ class Servers(Checker):
             life = self.world.hosts[request.host].life
             self.world.loop.after(self.rng.below(SLOWEST_MS), self._carry_out, request.host, life, answer)
         elif isinstance(request.verb, AddressMachine) and isinstance(answer, Leased):
-            self.told(answer)
+            self.machine_leased(answer)
 
-    def told(self, answer: Leased) -> None:
+    def machine_leased(self, answer: Leased) -> None:
         """A machine has an address, so it must get that from every server."""
         ready = [name for name, begun_ms in self._begun_ms.items() if begun_ms + KNOWN_MS < self.world.loop.now]
         for name in ready:

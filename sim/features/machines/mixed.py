@@ -23,7 +23,7 @@ MACHINES = 4
 TECHNICIANS = 300
 """The share of seeds, in per mille, in which the hardware of two further machines is replaced again and again."""
 TECHNICIANS_STREAM = 1_375
-TOLD_MS = 4_000
+REPORTED_MS = 4_000
 """By then, a host has told others of a conflict."""
 
 
@@ -77,7 +77,7 @@ class DhcpServers(Servers):
         )
 
     @override
-    def told(self, answer: Leased) -> None:
+    def machine_leased(self, answer: Leased) -> None:
         """While plans change, a server can have stopped to serve the pool."""
 
     @override
@@ -91,7 +91,7 @@ class DhcpServers(Servers):
                 since_ms = max(self._known_ms.setdefault((name, use.holder, address), now), world.calm_since)
                 here = world.hosts[name].disk.durable.documents
                 there = world.hosts[use.host].disk.durable.documents
-                if now >= since_ms + TOLD_MS and here == there:
+                if now >= since_ms + REPORTED_MS and here == there:
                     self._restarted[name] = use
                     return True
         return False

@@ -112,7 +112,7 @@ TESTED = (
         "S37",
         "released-while-it-is-on-a-host",
         "The address of a released user or machine gets a new holder while it is still on a member.",
-        Edit(UnleasedAddresses.has_told_as_own, "use == LENT", "False"),
+        Edit(UnleasedAddresses.reports_as_own, "use == LENT", "False"),
     ),
     caught_by_tests(
         "S30",

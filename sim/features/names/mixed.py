@@ -58,21 +58,21 @@ class NoNameIsHeldTwice(Checker):
     def __init__(self, world: World, uses: EachAddressHasOneUser) -> None:
         super().__init__(world)
         self._uses = uses
-        self._told: dict[str, Any] = {}
+        self._last_answers: dict[str, Any] = {}
         """Name → the answer that told it last."""
 
-    def _is_held(self, told: Any) -> bool:
-        uses = self._uses.held(told["lease"]["id"])
+    def _is_held(self, answer: Any) -> bool:
+        uses = self._uses.held(answer["lease"]["id"])
         numbers = (use.lease.lease for use in uses if use.lease and not self._uses.is_off(use.host))
-        return told["lease"]["lease"] in numbers
+        return answer["lease"]["lease"] in numbers
 
-    def told(self, new: Any) -> None:
+    def name_leased(self, new: Any) -> None:
         if not self._is_held(new):
             return
-        old = self._told.get(new["name"])
+        old = self._last_answers.get(new["name"])
         if old is not None and old["lease"]["id"] != new["lease"]["id"] and self._is_held(old):
             self.fail(f"{new['name']} is held by {_holder(new)}, and by {_holder(old)}")
-        self._told[new["name"]] = new
+        self._last_answers[new["name"]] = new
 
     @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
@@ -81,9 +81,10 @@ class NoNameIsHeldTwice(Checker):
         ]
         for document in documents:
             if any(not first.content and first.writer == host.settings.peer for first in document.versions[:1]):
-                for told in self._told.values():
-                    if NAME_SETS.name(told["set"]) == document.name and self._is_held(told):
-                        self.fail(f"{host.name} deleted the set {told['set']}, but {_holder(told)} has {told['name']}")
+                for answer in self._last_answers.values():
+                    if NAME_SETS.name(answer["set"]) == document.name and self._is_held(answer):
+                        held = f"{_holder(answer)} has {answer['name']}"
+                        self.fail(f"{host.name} deleted the set {answer['set']}, but {held}")
         if documents:
             self._check_sets()
 
@@ -100,8 +101,8 @@ class NoNameIsHeldTwice(Checker):
                 self.fail(f"{name} belongs to two sets: {having}")
 
 
-def _holder(told: Any) -> str:
-    return f"{told['lease']['id']} with {told['lease']['address']}"
+def _holder(answer: Any) -> str:
+    return f"{answer['lease']['id']} with {answer['lease']['address']}"
 
 
 class _People:
@@ -159,7 +160,7 @@ class _People:
     def _leased(self, host: str, holder: str, answer: object) -> None:
         if isinstance(answer, dict):
             self._world.mark("a name is leased")
-            self._checker.told(answer)
+            self._checker.name_leased(answer)
         if not isinstance(answer, NotFoundError):  # after other errors, there may be a lease
             self._world.loop.after(self._rng.between(200, 3_000), self._release, host, holder)
 

@@ -35,7 +35,7 @@ class Outcome(NamedTuple):
 class Search:
     def __init__(self, world: LeaseWorld) -> None:
         self._sets = tuple(VoterSet(number, tuple(members)) for number, members in enumerate(world.sets, 1))
-        self._last, self._told = len(self._sets), world.told
+        self._last, self._learns_by_answers = len(self._sets), world.learns_by_answers
         self._names = ("", *CANDIDATES, *sorted(set("".join(world.sets))))
         self._voters = range(3, len(self._names))
         self._places = [tuple(map(self._names.index, voters.members)) for voters in self._sets]
@@ -74,7 +74,9 @@ class Search:
             yield f"{name} restarts", (place,), (Host.restart, ())
             for voters in self._sets[1:newest]:
                 learn: Event = (
-                    (Host.receive, ("", NewerVoters(voters))) if self._told else (Host.learn, (voters.number,))
+                    (Host.receive, ("", NewerVoters(voters)))
+                    if self._learns_by_answers
+                    else (Host.learn, (voters.number,))
                 )
                 yield f"{name} learns of set {voters.number}", (place,), learn
             if newest < self._last:
@@ -190,7 +192,7 @@ def explore(
     With the `turns` of an earlier result, each step is tried at one host only.
     """
     depth = len(turns) or depth
-    begin = told = time.perf_counter()
+    begin = last_progress = time.perf_counter()
     search = Search(world)
     before: dict[State, Step] = {search.root: ("", ())}
     frontier = [search.root]
@@ -222,8 +224,8 @@ def explore(
                     following.append(after)
                     if harm := search.harm(after):
                         return result(harm, after)
-            if time.perf_counter() - told > PROGRESS_S:
-                told = time.perf_counter()
+            if time.perf_counter() - last_progress > PROGRESS_S:
+                last_progress = time.perf_counter()
                 progress(f"{world.name}: {len(before)} states, depth {reached + 1}")
         frontier, reached = following, reached + 1
     return result()

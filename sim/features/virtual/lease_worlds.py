@@ -9,7 +9,7 @@ class LeaseWorld:
     about: str
     sets: tuple[str, ...]
     """The sets of voters, one after the other. Each letter is a voter."""
-    told: bool = False
+    learns_by_answers: bool = False
     """Whether voters learn of sets only by answers to their own beats, and not by gossip."""
 
     @property
@@ -25,7 +25,10 @@ _WORLDS = (
     LeaseWorld("voter-replaced", "a voter joins, then another one leaves", ("abc", "abcd", "bcd")),
     LeaseWorld("voter-leaves-first", "a voter leaves, then another one joins", ("abc", "bc", "bcd")),
     LeaseWorld(
-        "voters-told", "the same, but voters learn that by answers to their own beats", ("abc", "bc", "bcd"), told=True
+        "voters-told",
+        "the same, but voters learn that by answers to their own beats",
+        ("abc", "bc", "bcd"),
+        learns_by_answers=True,
     ),
 )
 LEASES = {world.name: world for world in _WORLDS}

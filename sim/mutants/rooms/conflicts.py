@@ -76,7 +76,7 @@ TESTED = (
         "S34",
         "take-trusts-an-old-answer",
         "`--take` relies on what an owner has confirmed before it got the address back.",
-        Edit(Disputes.untold, "if claim == segment.claim", "if True"),
+        Edit(Disputes.unconfirmed, "if claim == segment.claim", "if True"),
     ),
     caught_by_tests(
         "S27",
@@ -94,7 +94,11 @@ TESTED = (
         "S34",
         "take-frees-a-whole-block",
         "`--take` lets a block issue the address of a container on a host that is cut off.",
-        Edit(Resolutions._unsettled, "difference(single, untold)", "difference(self.table.leased(*piece), untold)"),
+        Edit(
+            Resolutions._unsettled,
+            "difference(single, unconfirmed)",
+            "difference(self.table.leased(*piece), unconfirmed)",
+        ),
     ),
     caught_by_tests(
         "S34",

@@ -291,7 +291,7 @@ TESTED = (
         "S37",
         "own-address-granted-untold",
         "An owner grants a released gateway for a claim, before it has told that it still has that.",
-        Edit(Holders.has_untold_own, "for at in own", "for at in ()"),
+        Edit(Holders.has_unreported_own, "for at in own", "for at in ()"),
     ),
     caught_by_tests(
         "S26",

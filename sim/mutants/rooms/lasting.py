@@ -56,7 +56,7 @@ TESTED = (
         "S29",
         "failed-request-ends-a-told-lease",
         "A failed request for the address of a machine releases the lease that a repeated one was told.",
-        Edit(LastingAnswers._confirmed, " and not self._lasting.was_told(lease)", ""),
+        Edit(LastingAnswers._confirmed, " and not self._lasting.was_returned(lease)", ""),
     ),
     caught_by_tests(
         "S29",

@@ -408,7 +408,7 @@ TESTED = (
         "S37",
         "grant-overtakes-own-address",
         "A grant for a claim arrives before gossip has told that its donor has the address itself.",
-        Edit(Donor._is_too_early, "self._tell_own(asker, wanted)", "False"),
+        Edit(Donor._is_too_early, "self._tell_own(asker, span)", "False"),
     ),
     caught_by_tests(
         "S37",

@@ -4,7 +4,7 @@ from unittest.mock import ANY
 
 import pytest
 from support.disputes import confirm
-from support.lost_memory import HALF, entry, owner_of_all, removed, status, told_position
+from support.lost_memory import HALF, entry, owner_of_all, removed, sent_position, status
 from support.peers import B, C
 from support.rings import ring_of
 from support.solo import ME, Solo, claim, ip
@@ -25,12 +25,12 @@ def test_a_fenced_host_tells_owners_which_of_their_addresses_it_leases_and_then_
     solo = removed()
     solo.sent.clear()
     solo.wait(11_000)
-    told = [body for body in solo.sent_to(B) if isinstance(body, Dispute)]
-    assert len(told) >= 2
+    reports = [body for body in solo.sent_to(B) if isinstance(body, Dispute)]
+    assert len(reports) >= 2
     leased = {lease.at for lease in solo.peer.leases.values()}
-    assert {address for start, end in told[-1].ranges for address in range(start, end)} == leased
+    assert {address for start, end in reports[-1].ranges for address in range(start, end)} == leased
 
-    confirm(solo, B, told[-1])
+    confirm(solo, B, reports[-1])
     solo.sent.clear()
     solo.wait(REPEAT_MS - TELL_INTERVAL_MS - 1_000)
 
@@ -95,7 +95,7 @@ def test_resolving_leaves_ownership_to_the_ring_unless_this_host_takes_it(take: 
 
 def test_an_answer_to_a_probe_tells_how_far_the_history_has_come() -> None:
     solo = owner_of_all()
-    told_position(solo)
+    sent_position(solo)
 
     answers = [answer for answer in solo.receive(B, Ping(3)) if isinstance(answer, Ack)]
 

@@ -27,7 +27,7 @@ from ringipam.model.lease import Lease
 from sim.assembly import World
 
 
-def told(solo: Solo) -> list[Dispute]:
+def reports(solo: Solo) -> list[Dispute]:
     return [body for body in solo.sent_to(B) if isinstance(body, Dispute)]
 
 
@@ -70,7 +70,7 @@ def test_a_removed_host_reports_its_leases_as_soon_as_it_hears_of_a_takeover() -
     solo.receive(B, Rumour(2, (Segment(ip("10.0.0.0"), ip("10.0.0.16"), Claim(1, 2, B, B)),), ()))
     solo.wait(10)
 
-    assert [dispute.ranges for dispute in told(solo)] == [(Range(lease.at, lease.at + 1),)]
+    assert [dispute.ranges for dispute in reports(solo)] == [(Range(lease.at, lease.at + 1),)]
 
 
 def resolve(solo: Solo, first: str, last: str = "", *, take: bool = False) -> Answer:
@@ -80,15 +80,15 @@ def resolve(solo: Solo, first: str, last: str = "", *, take: bool = False) -> An
 def test_an_owner_is_told_again_lest_a_conflict_was_resolved_too_early() -> None:
     solo, lease = removed_while_alive()
     solo.wait(6_000)
-    first = told(solo)[-1]
+    first = reports(solo)[-1]
     assert first.ranges == (Range(lease.at, lease.at + 1),)
     confirm(solo, B, first)
 
     solo.sent.clear()
     solo.wait(20_000)
 
-    assert first.number < told(solo)[0].number
-    assert told(solo)[0].ranges == first.ranges
+    assert first.number < reports(solo)[0].number
+    assert reports(solo)[0].ranges == first.ranges
 
 
 def test_what_somebody_still_holds_stays_in_doubt_although_an_operator_has_resolved_it() -> None:
@@ -167,8 +167,8 @@ def test_carried_leases_are_listed_as_in_doubt_and_may_be_taken_by_hand() -> Non
 
     assert isinstance(resolve(solo, str(first.address), take=True), NotReadyError), "its owner may be about to issue it"
     solo.wait(5_000)
-    told = [body for body in solo.sent_to(B) if isinstance(body, Dispute)]
-    confirm(solo, B, told[-1])
+    reports = [body for body in solo.sent_to(B) if isinstance(body, Dispute)]
+    confirm(solo, B, reports[-1])
     solo.receive(B, Members((Member(B, "", 9, Health.ALIVE, ()),), ()))  # it has answered no probe so far
 
     assert resolve(solo, str(first.address), take=True) == {"resolved": [str(first.address)] * 2}
@@ -242,12 +242,12 @@ def test_each_owner_of_what_is_taken_at_once_must_know_of_the_doubt() -> None:
     solo.link(C)
     solo.receive(B, Rumour(1, (segment(str(second.address), 1, 8, C, B),), ()))
     solo.wait(5_000)
-    told = {peer: body for peer, body in solo.sent if isinstance(body, Dispute)}
-    confirm(solo, B, told[B])
+    reports = {peer: body for peer, body in solo.sent if isinstance(body, Dispute)}
+    confirm(solo, B, reports[B])
 
     assert isinstance(resolve(solo, str(first.address), str(second.address), take=True), NotReadyError)
 
-    confirm(solo, C, told[C])
+    confirm(solo, C, reports[C])
     assert not isinstance(resolve(solo, str(first.address), str(second.address), take=True), NotReadyError)
 
 
@@ -297,7 +297,7 @@ def test_what_a_carried_lease_and_another_both_use_is_told_to_the_other() -> Non
 
     address = lease.at
     assert [entry["peers"] for entry in conflicts(solo)] == [[B, ME]]
-    assert told(solo)[0].ranges == (Range(address, address + 1),)
+    assert reports(solo)[0].ranges == (Range(address, address + 1),)
 
 
 def test_a_host_with_many_leases_claims_more_of_them_at_once_after_a_rejoin() -> None:

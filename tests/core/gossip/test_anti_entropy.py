@@ -71,9 +71,9 @@ def test_what_two_lists_share_does_not_travel() -> None:
 
     found = differing(one, other, POSITIONS)
 
-    told = [peer for span in found for peer in one.within(*span)]
-    assert member(500).peer in told
-    assert len(told) <= MEMBERS_SENT_MAX
+    sent = [peer for span in found for peer in one.within(*span)]
+    assert member(500).peer in sent
+    assert len(sent) <= MEMBERS_SENT_MAX
 
 
 def test_a_list_looks_the_same_in_whatever_order_it_came() -> None:
@@ -122,9 +122,9 @@ def test_two_rings_are_equal_after_one_exchange(
     while looks:
         mine, other = rings[turn], rings[1 - turn]
         looks, few = find_differences(RingParts(mine), looks, SALT)
-        for told in segments_in(mine, few):
-            other.join(told.segments)
-            for answer in newer_segments(other, told):
+        for sent in segments_in(mine, few):
+            other.join(sent.segments)
+            for answer in newer_segments(other, sent):
                 mine.join(answer.segments)
         turn = 1 - turn
 

@@ -189,10 +189,10 @@ def test_the_owner_of_a_part_of_a_block_is_told_of_a_part_that_it_has_got_since(
     world.network.cut_between(["h2"], ["h1", "h3", "h4"])
     pass_to_h3(block.start + 2)
 
-    told = removed.peer.state.holders.leased_not_owned()[world.hosts["h3"].settings.peer]
+    reported = removed.peer.state.holders.leased_not_owned()[world.hosts["h3"].settings.peer]
 
     assert removed.peer.ring.at(block.start + 2).owner == world.hosts["h1"].settings.peer
-    assert told == (block,)
+    assert reported == (block,)
 
 
 def test_an_address_in_the_block_of_a_silent_host_is_explained_from_the_replica() -> None:

@@ -6,7 +6,7 @@ from unittest.mock import ANY
 
 import pytest
 from msgspec import structs
-from support.lost_memory import owner_of_all, restarted_with_verify, status, told_position
+from support.lost_memory import owner_of_all, restarted_with_verify, sent_position, status
 from support.peers import B, C
 from support.solo import ME, Solo, request
 
@@ -52,7 +52,7 @@ def test_s12_a_disk_that_went_back_is_noticed_though_its_numbers_have_caught_up(
     commits(solo, 4)
     old = deepcopy(solo.stored)
     commits(solo, 10)
-    held = told_position(solo)
+    held = sent_position(solo)
 
     solo.stored = old
     solo.restart()
@@ -71,7 +71,7 @@ def test_s12_a_disk_on_which_only_leases_went_back_is_noticed_and_what_is_held_i
     kept = solo.allocate("kept")
     old = deepcopy(solo.stored)
     solo.allocate("lost")
-    held = told_position(solo)
+    held = sent_position(solo)
     assert solo.stored.tokens == old.tokens
 
     solo.stored = old
@@ -89,7 +89,7 @@ def test_s12_a_disk_that_went_back_within_one_process_as_virtual_machines_do_is_
     commits(solo, 4)
     saved = deepcopy((solo.stored, solo.peer.state.history.commits, solo.now))
     commits(solo, 6)
-    held = told_position(solo)
+    held = sent_position(solo)
 
     solo.stored, solo.peer.state.history.commits, _ = saved
     commits(solo, 20)
@@ -128,12 +128,12 @@ def test_s12_a_fence_holds_over_a_restart() -> None:
 def test_s12_an_honest_peer_knows_every_point_of_its_past(restarts: int) -> None:
     solo = owner_of_all()
     commits(solo, 5)
-    held = [told_position(solo)]
+    held = [sent_position(solo)]
     for _ in range(restarts):
         solo.restart()
         solo.link(B)
         commits(solo, 3)
-        held.append(told_position(solo))
+        held.append(sent_position(solo))
 
     for position in held:
         solo.receive(B, Recall(position))
@@ -143,7 +143,7 @@ def test_s12_an_honest_peer_knows_every_point_of_its_past(restarts: int) -> None
 
 def test_s12_points_so_old_that_their_hash_is_no_longer_kept_raise_no_alarm() -> None:
     solo = owner_of_all()
-    held = told_position(solo)
+    held = sent_position(solo)
     for _ in range(PUBLISHED_MAX + 5):
         commits(solo, 1)
         solo.wait(1_000)
@@ -158,7 +158,7 @@ def test_s12_points_so_old_that_their_hash_is_no_longer_kept_raise_no_alarm() ->
 def test_s12_a_host_without_links_keeps_the_points_that_others_remember(went_back: bool) -> None:
     """A running machine that is put back without its network goes on with the same process and numbers."""
     solo = owner_of_all()
-    held = told_position(solo)
+    held = sent_position(solo)
     solo.unlink(B)
     solo.wait(5_000)
     for _ in range(PUBLISHED_MAX + 5):
@@ -176,7 +176,7 @@ def test_s12_what_is_told_of_ones_own_history_is_durable_before() -> None:
     solo = owner_of_all()
     commits(solo, 3)
 
-    position = told_position(solo)
+    position = sent_position(solo)
     solo.restart()
 
     assert solo.stored.published[position.number] == position.head
@@ -237,7 +237,7 @@ def test_s13_every_process_has_a_nonce_of_its_own_and_knows_all_before() -> None
 def test_s13_a_late_rumour_of_ones_own_former_process_is_no_clone() -> None:
     solo = owner_of_all()
     commits(solo, 5)
-    former = told_position(solo)
+    former = sent_position(solo)
     solo.restart()
     solo.link(B)
     commits(solo, 5)
@@ -297,7 +297,7 @@ def test_s13_a_twin_that_a_third_party_heard_is_noticed_in_either_order(order: t
     by_name = {"n1": original, "n2": copy}
     first, second = (by_name[name] for name in order)
 
-    second.receive(B, Recall(told_position(first)))
+    second.receive(B, Recall(sent_position(first)))
 
     assert fenced(second)
     assert "a copy of its data" in str(status(second)["reason"])
@@ -467,7 +467,7 @@ def test_a_host_that_has_lost_all_links_tells_no_position_before_it_is_confirmed
     solo, known = restarted_with_verify()
     solo.link(B)
     solo.receive(B, Recall(known))
-    told_position(solo)
+    sent_position(solo)
 
     solo.unlink(B)
     solo.link(B)

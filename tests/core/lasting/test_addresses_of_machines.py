@@ -231,11 +231,11 @@ def test_a_request_that_fails_does_not_end_the_lease_that_another_one_was_told(s
 
     submit(world, "h1", AddressMachine("m1", POOL, 500), may_fail=NotReadyError)
     world.run_for(10)
-    told = answer(world, "h1", AddressMachine("m1", POOL, 8_000), may_fail=NotReadyError)
+    second_answer = answer(world, "h1", AddressMachine("m1", POOL, 8_000), may_fail=NotReadyError)
     world.run_for(15_000)
 
-    if isinstance(told, Leased):  # a slow DHCP server lets both fail
-        refusal(world, "h1", ClaimAddress("next", told.lease.at, 29, 5_000), InUseError)
+    if isinstance(second_answer, Leased):  # a slow DHCP server lets both fail
+        refusal(world, "h1", ClaimAddress("next", second_answer.lease.at, 29, 5_000), InUseError)
 
 
 @pytest.mark.feature("importing")

@@ -40,10 +40,10 @@ def test_nobody_is_told_an_address_that_was_released_meanwhile(drop: Verb, again
 
     outbox.committed()
 
-    told = {effect.request: effect.answer for effect in outbox.visible() if isinstance(effect, Reply)}
-    assert isinstance(told[102], NotReadyError)
-    assert "was released again before its holder was told: ask again" in told[102].message
-    assert isinstance(told[101], Leased) is isinstance(drop, Release)
+    replies = {effect.request: effect.answer for effect in outbox.visible() if isinstance(effect, Reply)}
+    assert isinstance(replies[102], NotReadyError)
+    assert "was released again before its holder was told: ask again" in replies[102].message
+    assert isinstance(replies[101], Leased) is isinstance(drop, Release)
 
 
 def test_a_page_of_leases_that_comes_twice_is_asked_on_from_once() -> None:

@@ -65,10 +65,10 @@ def test_what_only_a_newer_peer_knows_is_ignored_counted_and_told_once() -> None
     solo = ring_of_one()
     greet(solo, PROTOCOL_MIN, NEW)
 
-    told = [text for _ in range(100) for text in logged(solo.step(NotUnderstood(1, KIND)))]
+    lines = [text for _ in range(100) for text in logged(solo.step(NotUnderstood(1, KIND)))]
 
-    assert len(told) == 1
-    assert f"speaks protocol {NEW}" in told[0]
+    assert len(lines) == 1
+    assert f"speaks protocol {NEW}" in lines[0]
     assert shown(solo)["ignored"] == 100
     assert shown(solo)["linked"] is True
     greet(solo, PROTOCOL_MIN, NEW, link=2)

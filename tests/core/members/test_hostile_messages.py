@@ -35,8 +35,8 @@ def test_a_member_record_beyond_all_reason_cannot_silence_its_victim() -> None:
     solo.sent.clear()
     solo.wait(10_000)
 
-    told = [member for _, body in solo.sent if isinstance(body, Rumour | Members) for member in body.members]
-    assert all(member.incarnation < HUGE for member in told)
+    members = [member for _, body in solo.sent if isinstance(body, Rumour | Members) for member in body.members]
+    assert all(member.incarnation < HUGE for member in members)
 
 
 @pytest.mark.parametrize("claim_", [Claim(HUGE, 1, B, B), Claim(0, HUGE, B, B)])

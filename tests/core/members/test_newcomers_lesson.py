@@ -26,7 +26,7 @@ def asks(solo: Solo, peer: str) -> bool:
     return any(isinstance(body, Ranges) and body.answer for body in solo.receive(peer, looks_otherwise))
 
 
-def told(*segments: Segment) -> Ranges:
+def ranges_of(*segments: Segment) -> Ranges:
     return Ranges(segments, answer=False)
 
 
@@ -39,7 +39,7 @@ def test_a_newcomer_asks_one_neighbour_for_the_ring_and_no_other_meanwhile() -> 
 
     first = asks(solo, B)
     solo.wait(TEACHER_TIMEOUT_MS - 1)
-    solo.receive(B, told(part(0, 128)))
+    solo.receive(B, ranges_of(part(0, 128)))
     solo.wait(TEACHER_TIMEOUT_MS - 1)
 
     assert first
@@ -69,7 +69,7 @@ def test_who_knows_an_owner_for_every_address_compares_with_everybody() -> None:
     solo = newcomer()
 
     assert asks(solo, B)
-    solo.receive(B, told(part(0, 256)))
+    solo.receive(B, ranges_of(part(0, 256)))
 
     assert asks(solo, B)
     assert asks(solo, C)
@@ -80,9 +80,9 @@ def test_who_has_been_there_for_a_while_hears_everybody_even_where_nobody_knows_
     solo = newcomer()
 
     assert asks(solo, B)
-    solo.receive(B, told(part(0, 128)))
+    solo.receive(B, ranges_of(part(0, 128)))
     solo.wait(NEWCOMER_MS - 1)
-    solo.receive(B, told(part(0, 128, version=2)))
+    solo.receive(B, ranges_of(part(0, 128, version=2)))
     solo.wait(1)
 
     assert asks(solo, C)
@@ -96,6 +96,6 @@ def test_a_newcomer_with_many_links_compares_its_members_with_others_only_after_
     assert any(isinstance(body, CompareMembers) for body in solo.receive(B, digest))
     assert not solo.receive(C, digest)
 
-    solo.receive(B, told(part(0, 256)))
+    solo.receive(B, ranges_of(part(0, 256)))
 
     assert any(isinstance(body, CompareMembers) for body in solo.sent_to(C))

@@ -248,14 +248,14 @@ def test_a_live_busy_peer_that_is_removed_by_force_goes_on_serving_and_both_side
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("ranges_told_max", [pytest.param(10_000, marks=pytest.mark.slow), 100])
+@pytest.mark.parametrize("ranges_per_message", [pytest.param(10_000, marks=pytest.mark.slow), 100])
 def test_none_of_many_leases_of_a_live_host_that_was_removed_is_issued_by_its_new_owner(
-    ranges_told_max: int, monkeypatch: pytest.MonkeyPatch
+    ranges_per_message: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The host leases every second address of its share, so that each lease is a range of its own. There are more
     ranges than fit into one message."""
-    monkeypatch.setattr("ringipam.core.ownership.possession.RANGES_PER_MESSAGE_MAX", ranges_told_max)
-    monkeypatch.setattr("ringipam.core.rounds.pledges.RANGES_PER_MESSAGE_MAX", ranges_told_max)
+    monkeypatch.setattr("ringipam.core.ownership.possession.RANGES_PER_MESSAGE_MAX", ranges_per_message)
+    monkeypatch.setattr("ringipam.core.rounds.pledges.RANGES_PER_MESSAGE_MAX", ranges_per_message)
     world = ring_of(3, address_range="10.0.0.0/20", checked=False)
     start = possessed(world, "h3")[0].start + 1
     held = range(start, start + 1_200, 2)

@@ -71,7 +71,7 @@ def test_pages_count_in_any_order_and_a_batch_with_a_lost_page_counts_for_nothin
     def messages(name: str) -> list[Members]:
         documents = (devices(name).plan.documents() | {"network/x": ""}).items()
         versions = [DocumentVersion(document, 1, OTHER, content) for document, content in documents]
-        return [Members((), (), told, page=page) for told, page in pages.pages_of(versions)]
+        return [Members((), (), on_page, page=page) for on_page, page in pages.pages_of(versions)]
 
     last, *others = messages("new")
     for message in (*messages("lost")[1:], *reversed(others), *others):

@@ -67,15 +67,15 @@ def test_s27_a_claimed_address_or_a_block_outlives_a_disk_that_is_lost_right_aft
     else:
         asked = ClaimAddress("printer", first.at + (kind == "claimed"), 24, 5_000)
 
-    told = answer(world, "h2", asked)
+    reply = answer(world, "h2", asked)
     world.run_for(100)
     world.crash("h2")
     world.run_for(1_000)
 
-    assert isinstance(told, Leased)
+    assert isinstance(reply, Leased)
     listed = answer(world, "h1", Leases("printer", cluster=True))
     assert isinstance(listed, LeaseList)
-    assert listed.leases == (told.lease,)
+    assert listed.leases == (reply.lease,)
 
 
 def test_s27_a_replica_learns_at_once_that_an_address_has_changed_hands() -> None:

@@ -176,7 +176,7 @@ def test_an_address_that_is_still_on_its_owner_is_not_claimed_before_gossip_has_
     refusal(world, "h2", ClaimAddress("claimed", address, 27, 20_000), InUseError, "is used by h1, as its own address")
 
 
-def told_by_h1(world: World, look: LookAround) -> dict[int, str]:
+def reported_by_h1(world: World, look: LookAround) -> dict[int, str]:
     submit(world, "h1", look)  # a calm host answers only within a minute
     world.run_for(10_000)
     return world.hosts["h2"].peer.state.unleased.reports.needs.get(world.hosts["h1"].settings.peer, {})
@@ -187,12 +187,12 @@ def test_an_address_that_only_a_route_kept_is_free_as_soon_as_that_is_gone() -> 
     world, own, lost = World(checked=False), ip("192.168.0.1"), ip("10.61.0.2")
     leased(answer(world, "h1", Allocate("first", None, 20_000)))
     for _ in range(2):
-        assert told_by_h1(world, LookAround(needs={own: OWN}, kept=frozenset({lost}))) == {own: OWN, lost: OWN}
+        assert reported_by_h1(world, LookAround(needs={own: OWN}, kept=frozenset({lost}))) == {own: OWN, lost: OWN}
         world.run_for(60_000)
     restart(world, "h1")
-    told_by_h1(world, LookAround(needs={own: OWN}, kept=frozenset({lost})))
+    reported_by_h1(world, LookAround(needs={own: OWN}, kept=frozenset({lost})))
 
-    assert told_by_h1(world, LookAround()) == {own: HAD}
+    assert reported_by_h1(world, LookAround()) == {own: HAD}
 
 
 @pytest.mark.parametrize("are_kept", [False, True], ids=["link-local", "lost leases"])
@@ -202,7 +202,7 @@ def test_many_addresses_outside_the_ranges_do_not_displace_what_matters(are_kept
     many = frozenset(ip(f"{'10.61' if are_kept else '169.254'}.{number}.100") for number in range(200))
     look = LookAround(needs={own: OWN}, kept=many) if are_kept else LookAround(needs=dict.fromkeys({own, *many}, OWN))
 
-    assert told_by_h1(world, look)[own] == OWN
+    assert reported_by_h1(world, look)[own] == OWN
 
 
 @pytest.mark.parametrize("asked", ["h1", "h3"])

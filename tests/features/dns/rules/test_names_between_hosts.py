@@ -77,9 +77,9 @@ def test_an_engine_names_only_addresses_that_are_leased_on_its_host() -> None:
     world = cluster()
     lookups, foreign = serve(world), start(world, "h3", "_")
     own, block = start(world, "h2", "_"), leased(answer(world, "h2", AllocateBlock("b", 28, None, 5_000)))
-    told = {own: {"own", "shell.weave.local.", "shell.example.org."}, block.at + 2: {"inside"}, foreign: {"stolen"}}
+    names_at = {own: {"own", "shell.weave.local.", "shell.example.org."}, block.at + 2: {"inside"}, foreign: {"stolen"}}
 
-    answer(world, "h2", NameContainers({address: Endpoint(frozenset(found)) for address, found in told.items()}))
+    answer(world, "h2", NameContainers({address: Endpoint(frozenset(found)) for address, found in names_at.items()}))
     world.run_for(AGREED_MS)
     assert (names(world), lookups.name(own)) == ({"own", "shell", "inside"}, "shell")
 

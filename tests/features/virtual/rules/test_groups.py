@@ -36,7 +36,7 @@ from sim.features.virtual.daemon import Kernels
 WEB = ip("192.0.2.1")
 
 
-def told(solo: Solo, peer: str, body: Beat | AskVote) -> Any:
+def reply_to(solo: Solo, peer: str, body: Beat | AskVote) -> Any:
     """Return the answer to a message about virtual addresses."""
     answers = [one for one in solo.receive(peer, body) if isinstance(one, Support | NewerVoters | Vote)]
     return answers[0] if answers else None
@@ -91,12 +91,12 @@ def test_hosts_tell_each_other_of_their_neighbours() -> None:
 def test_v1_a_beat_can_ask_for_shorter_support_but_never_ends_what_was_promised() -> None:
     solo = voter()
 
-    assert told(solo, B, Beat(1, 2, (WEB,), 3_000)) == Support(1, 2, ())
-    assert told(solo, C, Beat(1, 2, (WEB,))) == Support(1, 2, (WEB,), 3_000)
+    assert reply_to(solo, B, Beat(1, 2, (WEB,), 3_000)) == Support(1, 2, ())
+    assert reply_to(solo, C, Beat(1, 2, (WEB,))) == Support(1, 2, (WEB,), 3_000)
     solo.wait(3_000)
-    assert told(solo, C, Beat(2, 2, (WEB,))) == Support(2, 2, ())
-    assert told(solo, C, Beat(3, 2, (WEB,), 3_000)) == Support(3, 2, ())
-    assert told(solo, B, Beat(2, 2, (WEB,))) == Support(2, 2, (WEB,), SUPPORT_MS)
+    assert reply_to(solo, C, Beat(2, 2, (WEB,))) == Support(2, 2, ())
+    assert reply_to(solo, C, Beat(3, 2, (WEB,), 3_000)) == Support(3, 2, ())
+    assert reply_to(solo, B, Beat(2, 2, (WEB,))) == Support(2, 2, (WEB,), SUPPORT_MS)
 
 
 @pytest.mark.parametrize("support_ms", [3_000, 3_500, 4_000, 5_000])
@@ -114,14 +114,14 @@ def test_v2_an_address_is_down_before_support_ends_even_if_clocks_differ_and_the
 def test_v1_a_voter_supports_one_host_until_its_latest_beat_is_old() -> None:
     solo = voter()
 
-    assert told(solo, B, Beat(1, 2, (WEB,))) == Support(1, 2, ())
+    assert reply_to(solo, B, Beat(1, 2, (WEB,))) == Support(1, 2, ())
     solo.wait(SUPPORT_MS - 1)
-    assert told(solo, C, Beat(1, 2, (WEB, WEB + 1))) == Support(1, 2, (WEB,), 1)
-    assert told(solo, B, Beat(2, 2, (WEB,))) == Support(2, 2, ())
+    assert reply_to(solo, C, Beat(1, 2, (WEB, WEB + 1))) == Support(1, 2, (WEB,), 1)
+    assert reply_to(solo, B, Beat(2, 2, (WEB,))) == Support(2, 2, ())
     solo.wait(SUPPORT_MS - 1)
-    assert told(solo, C, Beat(2, 2, (WEB,))) == Support(2, 2, (WEB,), 1)
+    assert reply_to(solo, C, Beat(2, 2, (WEB,))) == Support(2, 2, (WEB,), 1)
     solo.wait(1)
-    assert told(solo, C, Beat(3, 2, (WEB,))) == Support(3, 2, ())
+    assert reply_to(solo, C, Beat(3, 2, (WEB,))) == Support(3, 2, ())
 
 
 def test_v1_a_voter_is_silent_after_a_start_as_it_has_forgotten_whom_it_supports() -> None:
@@ -130,27 +130,27 @@ def test_v1_a_voter_is_silent_after_a_start_as_it_has_forgotten_whom_it_supports
     solo.link(B)
 
     solo.wait(SUPPORT_MS - 1)
-    assert told(solo, B, Beat(1, 2, (WEB,))) is None
-    assert told(solo, B, AskVote(Ballot(1, B), 2, ())) is None
+    assert reply_to(solo, B, Beat(1, 2, (WEB,))) is None
+    assert reply_to(solo, B, AskVote(Ballot(1, B), 2, ())) is None
     solo.wait(1)
-    assert told(solo, B, Beat(1, 2, (WEB,))) == Support(1, 2, ())
+    assert reply_to(solo, B, Beat(1, 2, (WEB,))) == Support(1, 2, ())
 
 
 def test_v3_a_late_copy_of_a_release_ends_no_newer_support() -> None:
     solo = voter()
-    told(solo, B, Beat(7, 2, (WEB,)))
+    reply_to(solo, B, Beat(7, 2, (WEB,)))
 
     solo.receive(B, GiveUp(6, (WEB,)))
     solo.receive(C, GiveUp(9, (WEB,)))
-    assert told(solo, C, Beat(1, 2, (WEB,))).refused == (WEB,)
+    assert reply_to(solo, C, Beat(1, 2, (WEB,))).refused == (WEB,)
     solo.receive(B, GiveUp(7, (WEB,)))
-    assert told(solo, C, Beat(2, 2, (WEB,))).refused == ()
+    assert reply_to(solo, C, Beat(2, 2, (WEB,))).refused == ()
 
 
 def test_v4_a_voter_refuses_beats_for_a_set_that_was_replaced_and_names_the_new_one() -> None:
     solo = voter()
 
-    assert told(solo, B, Beat(1, 1, (WEB,))) == NewerVoters(VoterSet(2, (ME, B, C)))
+    assert reply_to(solo, B, Beat(1, 1, (WEB,))) == NewerVoters(VoterSet(2, (ME, B, C)))
 
 
 def test_v4_a_voter_votes_for_the_next_set_only_after_it_has_known_this_one_for_long_enough() -> None:
@@ -158,37 +158,37 @@ def test_v4_a_voter_votes_for_the_next_set_only_after_it_has_known_this_one_for_
     solo.receive(B, Members((), (), (voters(3, ME, B, C),)))
     ask = AskVote(Ballot(1, B), 3, (ME, B))
 
-    assert told(solo, B, ask) is None
+    assert reply_to(solo, B, ask) is None
     solo.wait(SUPPORT_MS - 1)
-    assert told(solo, B, ask) is None
+    assert reply_to(solo, B, ask) is None
     solo.wait(1)
-    assert told(solo, B, ask) == Vote(Ballot(1, B), 3, Ballot(1, B), Ballot(1, B), (ME, B))
+    assert reply_to(solo, B, ask) == Vote(Ballot(1, B), 3, Ballot(1, B), Ballot(1, B), (ME, B))
 
 
 def test_v4_a_voter_votes_only_after_the_set_that_it_knows() -> None:
-    assert told(voter(), B, AskVote(Ballot(1, B), 3, (ME, B))) is None
+    assert reply_to(voter(), B, AskVote(Ballot(1, B), 3, (ME, B))) is None
 
 
 def test_v4_a_voter_answers_for_a_set_as_soon_as_it_counts_and_until_the_next_one_does() -> None:
     solo = voter()
-    told(solo, B, AskVote(Ballot(1, B), 2, (B, C)))
-    assert told(solo, B, Beat(1, 2, (WEB,))) == Support(1, 2, ())
+    reply_to(solo, B, AskVote(Ballot(1, B), 2, (B, C)))
+    assert reply_to(solo, B, Beat(1, 2, (WEB,))) == Support(1, 2, ())
 
     solo.receive(B, Members((), (), (voters(3, B, C),)))
-    assert told(solo, B, Beat(2, 3, (WEB,))) is None
+    assert reply_to(solo, B, Beat(2, 3, (WEB,))) is None
     solo.receive(B, Members((), (), (voters(4, B, C, ME),)))
-    assert told(solo, B, Beat(3, 4, (WEB,))) == Support(3, 4, ())
+    assert reply_to(solo, B, Beat(3, 4, (WEB,))) == Support(3, 4, ())
 
 
 def test_v4_a_voter_keeps_its_promise_and_its_vote_over_a_restart() -> None:
     solo = voter()
-    told(solo, C, AskVote(Ballot(2, C), 2, (ME, C)))
+    reply_to(solo, C, AskVote(Ballot(2, C), 2, (ME, C)))
     solo.restart()
     solo.link(B)
     solo.wait(SUPPORT_MS)
 
-    assert told(solo, B, AskVote(Ballot(1, B), 2, (ME, B))).promised == Ballot(2, C)
-    answer = told(solo, B, AskVote(Ballot(3, B), 2, ()))
+    assert reply_to(solo, B, AskVote(Ballot(1, B), 2, (ME, B))).promised == Ballot(2, C)
+    answer = reply_to(solo, B, AskVote(Ballot(3, B), 2, ()))
     assert (answer.promised, answer.voted, answer.members) == (Ballot(3, B), Ballot(2, C), (ME, C))
 
 

@@ -103,8 +103,8 @@ def test_a_deleted_group_keeps_its_address_for_a_newcomer_of_which_gossip_has_no
 
     def lose_news_of_the_newcomer(link: int, message: object) -> None:
         if isinstance(message, Envelope) and isinstance(body := message.body, Members):
-            told = tuple(one for one in body.members if one.peer != newcomer.settings.peer)
-            message = changed(message, body=changed(body, members=told))
+            others = tuple(one for one in body.members if one.peer != newcomer.settings.peer)
+            message = changed(message, body=changed(body, members=others))
         send(link, message)
 
     world.network.send = lose_news_of_the_newcomer
