@@ -165,6 +165,7 @@ PLAN = _prefixes(lambda kind: kind.travel is AS_PLAN)
 WITH_PLAN = _prefixes(lambda kind: kind.travel is not ALONE)
 MANY = _prefixes(lambda kind: kind.are_many)
 BY_OPERATORS = _prefixes(lambda kind: kind.by_operators)
+BESIDE_THE_PLAN = *MANY, DHCP.prefix
 UNRELATED_DOCUMENTS = _prefixes(lambda kind: not kind.concerns_groups)
 WITH_RECEIPTS = _prefixes(lambda kind: kind.has_receipts)
 CHECKS = {kind.name(kind.checked): kind.value for kind in KINDS.values() if kind.checked}

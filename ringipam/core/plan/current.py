@@ -11,7 +11,16 @@ from msgspec import convert
 from msgspec.structs import replace
 
 from ringipam.core import keys
-from ringipam.core.documents.kinds import ADDED, BY_OPERATORS, CLOSED, DHCP, GROUPS, MACHINES, MANY, POOLS, Kind
+from ringipam.core.documents.kinds import (
+    ADDED,
+    BESIDE_THE_PLAN,
+    BY_OPERATORS,
+    CLOSED,
+    GROUPS,
+    MACHINES,
+    POOLS,
+    Kind,
+)
 from ringipam.core.documents.shared import SharedDocuments
 from ringipam.core.durable import Stored
 from ringipam.core.effects import Effects
@@ -100,7 +109,7 @@ class CurrentPlan:
             self.plan = replace(self.plan, pool=self.pools.all)
         elif names or has_others:
             self._set()
-        elif not all(version.name.startswith((*MANY, DHCP.prefix)) for version in news):
+        elif not all(version.name.startswith(BESIDE_THE_PLAN) for version in news):
             self.plan = replace(self.plan)
 
     def _set(self) -> None:
