@@ -198,6 +198,13 @@ NFTABLES = {
         ALL,
         "",
     ),
+    "a map of services, as kube-proxy has": (
+        "map none { type ipv4_addr . inet_proto . inet_service : verdict;"
+        " elements = { 10.96.0.9 . tcp . 80 : drop }; }\n"
+        + chain("input", "ct state new ip daddr . meta l4proto . th dport vmap @none"),
+        ALL,
+        "",
+    ),
     "a dormant table": ("flags dormant\n" + chain("input", "policy drop"), ALL, ""),
     "forward: a policy": (chain("forward", CLOSED), "tcp udp dns", "policy drop"),
     "forward: a jump to a drop": ("chain last { drop; }\n" + chain("forward", "jump last"), "tcp udp dns", "drop"),
@@ -240,6 +247,33 @@ IPTABLES = {
         " -N SSH; -A SSH -j DROP; -A INPUT -p tcp --dport 22 -j SSH",
         ALL,
         "",
+    ),
+    "odd flags of TCP": (
+        "-N ODD; -A ODD -p tcp ! --syn -m state --state NEW -j DROP; -A ODD -p tcp --tcp-flags ALL NONE -j DROP;"
+        " -A INPUT -j ODD",
+        ALL,
+        "",
+    ),
+    "no new connections": ("-A INPUT -p tcp --syn -j DROP", "udp dns out", "SYN -j DROP"),
+    "Tailscale before a final reject": (
+        "-A FORWARD -m mark --mark 0x40000/0xff0000 -j ACCEPT; -A FORWARD -j REJECT",
+        "tcp udp dns",
+        "-j REJECT",
+    ),
+    "high ports for Docker": (
+        f"-P INPUT DROP; {accepting('INPUT', '-i docker0 --dport 1024:65535')}",
+        "out",
+        "-P INPUT DROP",
+    ),
+    "high ports for this host": (
+        f"-P INPUT DROP; {accepting('INPUT', '-s 127.0.0.0/8 --dport 1024:65535')}",
+        "out",
+        "-P INPUT DROP",
+    ),
+    "the name server for Docker's networks": (
+        f"-P INPUT DROP; {accepting('INPUT', f'-s 172.16.0.0/12 -d {SERVER} --dport 53')}",
+        "dns out",
+        "-P INPUT DROP",
     ),
     "open to the LAN": (
         f"-P INPUT DROP; {accepting('INPUT', '-s 192.168.77.0/24 --dport 6783')}",
@@ -329,6 +363,16 @@ def test_ufw(site: Site) -> None:
 
         shell(f"ufw limit 6783/tcp; ufw allow DNS; ufw route allow from {SUBNET}")
         site.check("tcp dns out", "-P INPUT DROP")
+
+
+@pytest.mark.needs("ufw")
+def test_an_open_ufw_is_open_for_ipv6_too(site: Site) -> None:
+    with rulesets.ufw(site.host) as shell, ExitStack() as undo:
+        site.shell("ip address add fd77::1/64 dev br0 nodad")
+        undo.callback(site.shell, "ip address del fd77::1/64 dev br0")
+        shell("ufw default allow incoming")
+
+        assert inside(site.host.namespace, warnings_of_commands)["tcp"] == []
 
 
 @pytest.mark.slow

@@ -1,7 +1,7 @@
 """Tells whether this host's firewall may drop the questions of containers, and how to let them pass."""
 
 from ringipam.features.dns.resolvers import PORT
-from ringipam.kernel.filter.read import Firewall, Hook
+from ringipam.kernel.filter.read import Field, Firewall, Hook
 from ringipam.kernel.filter.walk import ANYWHERE, Packet, verdict
 from ringipam.model.address import parse_cidr
 from ringipam.terminal.firewalls import hooks, rule_text
@@ -16,9 +16,11 @@ def warnings(server: str) -> list[str]:
         if "filter_IN_docker" in firewall.chains:  # Docker puts each of its bridges into this open zone of firewalld
             continue
         for packet in packets:
-            if rules := verdict(firewall.rules_of, hook, packet).dropping:
+            outcome = verdict(firewall.rules_of, hook, packet)
+            if not outcome.passes and not {server, f"{server}/32"} & {*outcome.accepted(Field.TARGET)}:
+                rule = rule_text(firewall, outcome.dropping[-1])
                 return [
-                    f"this host's firewall may drop the questions of containers, by {rule_text(firewall, rules[-1])}:"
+                    f"this host's firewall may drop the questions of containers, by {rule}:"
                     f" let them pass with `{_opening_command(firewall, hook, server)}`"
                 ]
     return []

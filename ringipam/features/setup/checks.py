@@ -91,17 +91,18 @@ def _clock_ahead_s(address: int, wall_s: Callable[[], float]) -> float | None:
 
 
 def firewall_warnings(protocol: str) -> list[str]:
-    """Warn if this host may drop packets for the port. A rule that opens it to some senders is meant for the hosts."""
+    """Warn if this host may drop packets for the port. A rule that names it for some senders is meant for the hosts."""
     port = f"{PORT_DEFAULT}/{protocol}"
     for family in 4, 6:
         packets = _arriving(family, protocol)
         is_opened = False
         for firewall, hook in hooks("input", family):
             outcomes = [verdict(firewall.rules_of, hook, packet) for packet in packets]
-            accepting = (rule for outcome in outcomes for rule in outcome.accepting)
-            if any(condition.field is Field.PORT for rule in accepting for condition in rule.conditions):
+            ports = [accepted for outcome in outcomes for accepted in outcome.accepted(Field.PORT)]
+            dropping = [outcome.dropping[-1] for outcome in outcomes if not outcome.passes]
+            if str(PORT_DEFAULT) in ports or (ports and not dropping):
                 is_opened = True
-            elif dropping := [outcome.dropping[-1] for outcome in outcomes if not outcome.passes]:
+            elif dropping:
                 return [
                     f"this host's firewall has no rule that accepts {protocol.upper()} port {PORT_DEFAULT} before"
                     f" {rule_text(firewall, dropping[0])}, so other hosts may not reach it. Open it, for"

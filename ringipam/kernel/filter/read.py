@@ -80,7 +80,7 @@ class Firewall(NamedTuple):
         return self.chains.get(chain, UNREADABLE)
 
 
-IPTABLES_WORD = re.compile(r'"(?:\\.|[^"\\])*"|\S+')
+IPTABLES_WORD = re.compile(r'"(?:\\.|[^"\\])*"|(?<=--tcp-flags )\S+ \S+|\S+')
 IPTABLES_FIELDS = {
     **dict.fromkeys(("-s", "--src-range"), Field.SOURCE),
     **dict.fromkeys(("-d", "--dst-range"), Field.TARGET),
@@ -91,10 +91,10 @@ IPTABLES_FIELDS = {
     **dict.fromkeys(("--ctstate", "--state"), Field.STATE),
     **dict.fromkeys(("--dport", "--dports", "--ports", "--ctorigdstport"), Field.PORT),
     **dict.fromkeys(("--sport", "--sports"), Field.SOURCE_PORT),
-    **dict.fromkeys(("-f", "--hitcount", "--hashlimit-above", "--connlimit-above"), Field.RARE),
+    **dict.fromkeys(("-f", "--rt-type", "--hitcount", "--hashlimit-above", "--connlimit-above"), Field.RARE),
 }
-RARE_VALUES = "0x4000/0x4000", "0x8000/0x8000", "broadcast", "multicast"
-"""The marks of kube-proxy, and the types of packets for several hosts."""
+RARE_VALUES = "0x4000/0x4000", "0x8000/0x8000", "0x40000/0xff0000", "broadcast", "multicast"
+"""The marks of kube-proxy and Tailscale, and the types of packets for several hosts."""
 IPTABLES_VERDICTS = {
     "ACCEPT": Verdict.ACCEPT,
     "DROP": Verdict.DROP,
@@ -126,13 +126,15 @@ NFT_VALUE = r'\{[^}]*\}|[\w"@:]\S*(?: \. \S+)*'
 NFT_CONDITION = re.compile(rf"(?<!\S)(?<!\. )({NFT_FIELD})(?:( !=)|((?: \. {NFT_FIELD})*)) ({NFT_VALUE})")
 """One field, perhaps negated, or several in one lookup: `ip protocol . th dport { tcp . 22, udp . 53 }`."""
 NFT_RARE = re.compile(
-    r"\b(icmp(v6)? type|limit rate over|ct count over|pkttype (\{ )?(broad|multi)cast|fib saddr .*oif missing)\b"
+    r"\b((icmp(v6)?|rt) type|limit rate over|ct count over|pkttype (\{ )?(broad|multi)cast|fib saddr .*oif missing)\b"
 )
 NFT_LIMIT = re.compile(r"\blimit rate \d+/\w+( burst \d+ packets)?")
 NFT_REMARK = re.compile(
     r'\bcomment "[^"]*"|\bcounter( packets \d+ bytes \d+| name \S+)?'
     r'|(?<!\S)log( prefix "[^"]*"| (level|group|snaplen|queue-threshold|flags( tcp| ip)?) \S+)*(?!\S)'
 )
+NFT_ADDRESS_MAP = re.compile(r"\b(ip6? [sd]addr)(?: \. \S+ \S+)* vmap (@\S+)")
+"""Such a map, as of kube-proxy's services, decides for a few addresses. It may accept them, and its drops are bans."""
 NFT_VERDICT = re.compile(r"(?:^| )(accept|drop|return|reject(?= with |$)|jump|goto|queue|vmap)(?: (.*))?$")
 NFT_VERDICTS = {verdict.name.lower(): verdict for verdict in Verdict} | {"reject": Verdict.DROP}
 
@@ -155,6 +157,7 @@ def nft_firewall(table: str, listing: str, sets: Mapping[str, str]) -> Firewall:
         chains[chain] = []
         for text in re.findall(r"^\t\t(\S.*?)(?: # handle \d+)?$", body, re.MULTILINE):
             expanded = re.sub(r"@(\S+)", lambda named: sets.get(named[1], named[0]), text)
+            expanded = NFT_ADDRESS_MAP.sub(r"\1 \2 accept", expanded)
             chains[chain] += [rule._replace(text=text) for rule in from_nft(expanded, 0)]
         if (hook := HOOK.search(body)) and "\tflags dormant" not in listing:
             hooks.append(Hook(hook[2], chain, "policy drop" if "; policy drop;" in body else ""))
@@ -178,6 +181,10 @@ def from_iptables(text: str) -> Rule:
 def _iptables_condition(option: str, value: str, *, is_negated: bool) -> Condition:
     if option in ("--limit", "--limit-burst"):
         return Condition(Field.RARE, is_negated=True)
+    if option == "--tcp-flags":  # the first packet has only SYN
+        tested, wanted = value.split()
+        fits = wanted == ("SYN" if "SYN" in tested else "NONE")
+        return Condition(Field.RARE, is_negated=fits != is_negated)
     if option == "--match-set":  # or of targets: either way it singles out some addresses
         return Condition(Field.SOURCE, [f"@{value}"], is_negated)
     field = IPTABLES_FIELDS.get(option, Field.RARE if value in RARE_VALUES else Field.OPAQUE)

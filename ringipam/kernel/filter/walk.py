@@ -5,7 +5,7 @@ cannot judge, the walk goes both ways. The outcome is unknown if the ways end di
 that drops only 10.32.0.7 closes that address on purpose, and is no closed firewall.
 
 Unknown is never taken for an answer. A warning that packets *are* dropped needs `dropped_by`. A warning that they
-*may* be dropped ends only with `passes`, or with a rule that opens the port to chosen senders.
+*may* be dropped ends only with `passes`, or with a rule that names our port or address for chosen senders.
 """
 
 from collections.abc import Iterator, Sequence
@@ -47,6 +47,11 @@ class Outcome(NamedTuple):
     @property
     def dropped_by(self) -> Rule | None:
         return None if self.accepting else self.dropping[-1]
+
+    def accepted(self, field: Field) -> list[str]:
+        """The values of a field, such as the ports, that the accepting rules name."""
+        conditions = (condition for rule in self.accepting for condition in rule.conditions if not condition.is_negated)
+        return [value for condition in conditions if condition.field is field for value in condition.values]
 
 
 class Match(IntEnum):
