@@ -29,6 +29,10 @@ def rule_text(firewall: Firewall, rule: Rule) -> str:
     return f"`{rule.text}` in {place}"
 
 
+def is_of_ufw(firewall: Firewall, hook: Hook) -> bool:
+    return any(rule.called.startswith("ufw") for rule in firewall.rules_of(hook.chain))
+
+
 def _firewalls(family: int) -> Iterator[Firewall]:
     program = PROGRAMS[family]
     is_legacy = os.path.realpath(find_program(program) or "").endswith("legacy-multi")

@@ -291,6 +291,18 @@ def test_rules_of_iptables(site: Site, rules: str, passing: str, rule: str) -> N
     assert not inside(site.host.namespace, partial(iptables.admit, OPENING)).blocks, "the daemon overrides defaults"
 
 
+@pytest.mark.parametrize(
+    "closing", ["iptables -A INPUT -j REJECT", f"nft 'table inet own {{ {chain('input', CLOSED)} }}'"]
+)
+def test_the_command_that_setup_proposes_opens_the_port(site: Site, closing: str) -> None:
+    site.shell(closing)
+
+    [warning] = inside(site.host.namespace, warnings_of_commands)["tcp"]
+    site.shell(warning.split("`")[-2])
+
+    site.check("tcp out")
+
+
 def test_setup_warns_of_ipv6_unless_a_rule_opens_the_port_for_ipv4(site: Site) -> None:
     def warnings() -> list[str]:
         return inside(site.host.namespace, warnings_of_commands)["tcp"]
@@ -360,6 +372,7 @@ def test_the_daemon_warns_of_an_owned_table_only_if_it_is_closed(site: Site, rul
 def test_ufw(site: Site) -> None:
     with rulesets.ufw(site.host) as shell:
         site.check("", "DROP")
+        assert inside(site.host.namespace, warnings_of_commands)["udp"][0].endswith("`ufw allow 6783/udp`")
 
         shell(f"ufw limit 6783/tcp; ufw allow DNS; ufw route allow from {SUBNET}")
         site.check("tcp dns out", "-P INPUT DROP")

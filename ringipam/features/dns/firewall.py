@@ -4,7 +4,7 @@ from ringipam.features.dns.resolvers import PORT
 from ringipam.kernel.filter.read import Field, Firewall, Hook
 from ringipam.kernel.filter.walk import ANYWHERE, Packet, verdict
 from ringipam.model.address import parse_cidr
-from ringipam.terminal.firewalls import hooks, rule_text
+from ringipam.terminal.firewalls import hooks, is_of_ufw, rule_text
 
 BRIDGES = "docker0", "br-0"
 """Docker's default bridge, and that of any other network."""
@@ -27,7 +27,7 @@ def warnings(server: str) -> list[str]:
 
 
 def _opening_command(firewall: Firewall, hook: Hook, server: str) -> str:
-    if any(rule.called.startswith("ufw-") for rule in firewall.rules_of(hook.chain)):
+    if is_of_ufw(firewall, hook):
         return f"ufw allow to {server} port 53"
     if firewall.program != "nft":
         rules = (f"-d {server} -p {protocol} --dport 53 -j ACCEPT" for protocol in ("udp", "tcp"))

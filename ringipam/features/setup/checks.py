@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from ringipam.kernel.addresses import addresses
-from ringipam.kernel.filter.read import Field
+from ringipam.kernel.filter.read import Field, Firewall, Hook
 from ringipam.kernel.filter.walk import ANYWHERE, Packet, verdict
 from ringipam.kernel.links import link_name, links
 from ringipam.kernel.netlink import Netlink
@@ -17,7 +17,7 @@ from ringipam.kernel.pings import Outcome, Ping, icmp_packet, ping_all
 from ringipam.kernel.routes import way_to
 from ringipam.model.address import Cidr, address_text, family_of, to_address
 from ringipam.model.hostport import PORT_DEFAULT, parse_endpoint
-from ringipam.terminal.firewalls import hooks, rule_text
+from ringipam.terminal.firewalls import hooks, is_of_ufw, rule_text
 from ringipam.terminal.paths import addresses_of
 
 SIZES = (9_000, 1_500, 1_480, 1_450, 1_420, 1_400, 1_380, 1_340, 1_280, 576)
@@ -92,7 +92,6 @@ def _clock_ahead_s(address: int, wall_s: Callable[[], float]) -> float | None:
 
 def firewall_warnings(protocol: str) -> list[str]:
     """Warn if this host may drop packets for the port. A rule that names it for some senders is meant for the hosts."""
-    port = f"{PORT_DEFAULT}/{protocol}"
     for family in 4, 6:
         packets = _arriving(family, protocol)
         is_opened = False
@@ -105,13 +104,22 @@ def firewall_warnings(protocol: str) -> list[str]:
             elif dropping:
                 return [
                     f"this host's firewall has no rule that accepts {protocol.upper()} port {PORT_DEFAULT} before"
-                    f" {rule_text(firewall, dropping[0])}, so other hosts may not reach it. Open it, for"
-                    f" example with `ufw allow {port}`, or `firewall-cmd --permanent --add-port={port} && firewall-cmd"
-                    " --reload`"
+                    f" {rule_text(firewall, dropping[0])}, so other hosts may not reach it. Open it with"
+                    f" `{_opening_command(firewall, hook, protocol)}`"
                 ]
         if is_opened:  # the operator has chosen IPv4, and may keep IPv6 closed
             break
     return []
+
+
+def _opening_command(firewall: Firewall, hook: Hook, protocol: str) -> str:
+    if is_of_ufw(firewall, hook):
+        return f"ufw allow {PORT_DEFAULT}/{protocol}"
+    if firewall.program != "nft":
+        return f"{firewall.program} -I INPUT -p {protocol} --dport {PORT_DEFAULT} -j ACCEPT"
+    if firewall.table.endswith(" firewalld"):
+        return f"firewall-cmd --permanent --add-port={PORT_DEFAULT}/{protocol} && firewall-cmd --reload"
+    return f"nft insert rule {firewall.table} {hook.chain} {protocol} dport {PORT_DEFAULT} accept"
 
 
 def _arriving(family: int, protocol: str) -> list[Packet]:

@@ -89,7 +89,8 @@ def test_a_joining_host_names_its_closed_udp_port(hosts: Hosts) -> None:
 
     assert [(one["host"], one["result"]) for one in joined["paths"]] == [("h1", "failed")]
     assert "no handshake: open UDP port 6783" in joined["paths"][0]["detail"]
-    assert "`ufw allow 6783/udp`" in str(joined["warnings"])
+    assert "dport 6783" in str(joined["warnings"]).partition("Open it with")[2]
+    assert "UDP port 6783" in str(joined["warnings"])
     assert "TCP port" not in str(joined["warnings"])
 
 
