@@ -84,7 +84,6 @@ class Apart(NamedTuple):
     tenants: Networks = Networks()
     docker: Mapping[str, Mapping[Cidr, str]] = {}
     """Peer → the names of its Docker networks. Empty while the plan opens them."""
-    closes_docker: bool = True
 
     @property
     def needs_filter(self) -> bool:

@@ -117,11 +117,6 @@ class Register:
         """Like `of`, but for a machine also the leases of all its interfaces."""
         return self._leases(self._by_machine.get(holder) or self._addresses.get(holder, ()), held)
 
-    @property
-    def machines(self) -> int:
-        """How many machines have or had a lease."""
-        return len(self._by_machine)
-
     def of_machines(self) -> list[Lease]:
         """The leases of all machines."""
         return self._leases((address for found in self._by_machine.values() for address in found), held=True)

@@ -36,6 +36,6 @@ class CurrentApart:
             tenants = {} if is_open else dict(shared.of(TENANTS).items())
             lists = told(state, DOCKER_NETWORKS) if closes_docker(shared) else {}
             docker = {peer: docker_names(words) for peer, words in lists.items()}
-            self._apart = Apart(subnets_of_tenants(tenants, state.planned.plan.pool), docker, closes_docker(shared))
+            self._apart = Apart(subnets_of_tenants(tenants, state.planned.plan.pool), docker)
             self._version = version
         return self._apart
