@@ -22,6 +22,7 @@ from ringipam.host.upkeep import running
 from ringipam.kernel import advertisements
 from ringipam.kernel.routes import may_change_routes
 from ringipam.model.config import Config
+from ringipam.model.docker import NONE
 from ringipam.node.environment import Environment
 from ringipam.node.file_changes import FileChanges
 from ringipam.node.node import Node, open_node
@@ -29,7 +30,7 @@ from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
 from ringipam.node.store.store import Store
 from ringipam.node.watches import Watch
 from ringipam.runtimes.cni.service import open_cni
-from ringipam.runtimes.docker.service import NONE, list_networks, open_docker, plugin_socket
+from ringipam.runtimes.docker.service import list_networks, open_docker, plugin_socket
 from ringipam.runtimes.names import ContainerNames
 from ringipam.runtimes.watch.watcher import open_watcher
 from ringipam.server import access

@@ -19,11 +19,11 @@ from ringipam.host.journal import RecentLines
 from ringipam.log import get_logger
 from ringipam.model.arguments import as_flag, wrong_type
 from ringipam.model.config import ARGUMENTS, Config
+from ringipam.model.docker import NONE
 from ringipam.model.flags import naming_arguments
 from ringipam.model.options import FOR_RUNTIMES, options_in_use
 from ringipam.node.environment import Environment
 from ringipam.node.thread import TrioThread
-from ringipam.runtimes.docker.service import NONE
 
 ENVIRONMENT = Environment(store_type=HostStore)
 SOCKET_BYTES_MAX = 107

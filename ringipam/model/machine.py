@@ -1,13 +1,12 @@
 """What all hosts know of a machine that gets its addresses from the cluster."""
 
-from json import dumps
-
-from msgspec import DecodeError, Struct, json, to_builtins
+from msgspec import DecodeError, Struct, json
 from msgspec.structs import replace
 
 from ringipam.errors import RequestError
 from ringipam.model.address import ALL_ADDRESSES, Cidr, parse_cidr
 from ringipam.model.lease import DESCRIPTION, DEVICE, RENAMED, Lease, machine_of
+from ringipam.model.plan import entry_document
 
 MAC_LENGTH = len("02:00:5e:10:00:01")
 
@@ -23,8 +22,7 @@ class Machine(Struct, frozen=True, omit_defaults=True):
     """The hardware whose addresses it gets (S30). Earlier releases do not name that, and None stands for any."""
 
     def document(self) -> str:
-        """Like all documents, it is ASCII."""
-        return dumps(to_builtins(self), separators=(",", ":"))
+        return entry_document(self)
 
 
 def read_subnets(content: str) -> tuple[Cidr, ...]:

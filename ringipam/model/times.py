@@ -1,5 +1,6 @@
 """Times and durations: their limits, and their text."""
 
+import re
 from datetime import UTC, datetime
 from functools import lru_cache
 
@@ -17,6 +18,7 @@ TIMEOUT_S_MAX = 3600.0
 OLDER_THAN_S = 60.0
 """Default minimum age of the leases that `reconcile` releases."""
 OLDER_THAN_S_MAX = 366 * 86_400.0
+UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 
 def check_timeout(seconds: float) -> float:
@@ -50,6 +52,12 @@ def time_text(at: datetime) -> str:
 def timestamp_text(seconds: float) -> str:
     """Like `time_text`, for the seconds since 1970."""
     return time_text(datetime.fromtimestamp(seconds, UTC))
+
+
+def duration_s(text: str) -> int:
+    """Return the seconds of a duration such as `90d`, or 0 if it is invalid."""
+    match = re.fullmatch("([0-9]{1,9}) ?([smhd])", text)
+    return int(match[1]) * UNITS_S[match[2]] if match else 0
 
 
 def age_text(seconds: float) -> str:

@@ -7,7 +7,6 @@ The kernel's routing table says what is taken. The core decides which of two hos
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from pathlib import Path
 
 import trio
 from msgspec.structs import replace
@@ -57,10 +56,10 @@ from ringipam.model.counts import count_text
 from ringipam.model.lease import STATIC, TICKET, Lease, lasting_class
 from ringipam.model.plan import TRIES_PER_REQUEST, Plan, Pool
 from ringipam.model.tickets import encoded
+from ringipam.node.boot_id import BOOT_ID
 from ringipam.server.questions import leases_of, planned_pools, ranges
 from ringipam.server.routes import Asker
 
-BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SEARCH_S = 3.0
 """How long a request waits at most while the network is asked whether a device has an address."""
 NO_RIGHT = "this daemon may not change routes, so it has no addresses that are unique by routes: start it as root"

@@ -4,10 +4,9 @@ They are named after addresses, as a deleted document can stay for long and name
 """
 
 from collections.abc import Iterable, Mapping
-from json import dumps
 from typing import Annotated
 
-from msgspec import Meta, Struct, to_builtins
+from msgspec import Meta, Struct
 
 from ringipam.core.documents.kinds import KEEP_TABLES, NAMESPACE_TABLES, STAYS, as_json
 from ringipam.core.documents.shared import SharedDocuments
@@ -17,7 +16,7 @@ from ringipam.features.pods.tables import Keep, Namespaces, best_match
 from ringipam.model.address import address_text, parse_address
 from ringipam.model.attachment import INTERFACE, NAMESPACE, NETWORK, POD, SET
 from ringipam.model.lease import LABEL_LENGTH_MAX, Lease
-from ringipam.model.plan import DOCUMENT_LENGTH_MAX, KEEP, NAMESPACES, POOL_PREFIX, WHOLE, read_table
+from ringipam.model.plan import DOCUMENT_LENGTH_MAX, KEEP, NAMESPACES, POOL_PREFIX, WHOLE, entry_document, read_table
 
 SERVICE = "ringipam.service"
 """The label of a lease whose address is kept. It has the name of the service."""
@@ -66,7 +65,7 @@ def _service(name: str, labels: Mapping[str, str]) -> Service | None:
 
 
 def _document(stay: Stay | None) -> str:
-    return dumps(to_builtins(stay), separators=(",", ":")) if stay else ""
+    return entry_document(stay) if stay else ""
 
 
 class Stays:

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 from ringipam.errors import RequestError
 from ringipam.model.plan import KEEP, NAMESPACES, POOL_PREFIX, Plan, Shortening, Table, read_documents
 from ringipam.model.text import probably_meant, typed
+from ringipam.model.times import duration_s
 
 ENTRIES_MAX = 100
 POOLS_MAX = 16
 """An ADD tries one pool after the other, and has a minute."""
-UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 KEEP_S_MAX = 365 * 86_400
 WORD = "[A-Za-z0-9_.*?-]+"
 
@@ -30,8 +30,7 @@ class Keep(Struct, frozen=True, forbid_unknown_fields=True):
     @property
     def seconds(self) -> int:
         """0 if `duration` is invalid."""
-        match = re.fullmatch("([0-9]{1,9}) ?([smhd])", self.duration)
-        return int(match[1]) * UNITS_S[match[2]] if match else 0
+        return duration_s(self.duration)
 
 
 class Namespaces(Struct, frozen=True, forbid_unknown_fields=True):

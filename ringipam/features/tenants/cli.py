@@ -19,6 +19,7 @@ from ringipam.features.tenants.requests import DURATION_S_MAX
 from ringipam.features.tenants.tokens import ID, without_secrets
 from ringipam.model.counts import count_text
 from ringipam.model.text import typed
+from ringipam.model.times import UNITS_S, duration_s
 from ringipam.results import AuditLineDict, SharedTokenDict
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
@@ -34,7 +35,6 @@ from ringipam.terminal.arguments import (
 )
 from ringipam.terminal.output import print_change, print_json, print_rows, warn
 
-UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 FOLLOW_S = 0.5
 ADD = "The token is printed once, as no host stores it. It works on all daemons with --http-shared-tokens."
 REVOKE = "Exits with 1 if some hosts have not confirmed, and names them. They may accept the token until they are back."
@@ -72,10 +72,10 @@ def add_commands(commands: Commands) -> None:
 
 
 def _seconds(text: str) -> int:
-    match = re.fullmatch("([0-9]{1,9}) ?([smhd])", text.strip())
-    if match is None or not int(match[1]):
+    seconds = duration_s(text.strip())
+    if not seconds:
         raise ArgumentTypeError(f"a time is a number above 0 with s, m, h or d, such as 90d, not {text[:40]!r}")
-    if (seconds := int(match[1]) * UNITS_S[match[2]]) > DURATION_S_MAX:
+    if seconds > DURATION_S_MAX:
         raise ArgumentTypeError(f"a time is up to {DURATION_S_MAX // UNITS_S['d']:,} days, not {text!r}")
     return seconds
 

@@ -10,7 +10,7 @@ import trio
 from ringipam.errors import StoreError
 from ringipam.log import get_logger
 from ringipam.model.config import Config
-from ringipam.model.docker import DockerNetwork
+from ringipam.model.docker import NONE, DockerNetwork
 from ringipam.model.locations import SYSTEM_SOCKET
 from ringipam.runtimes.apiclient import ApiError
 from ringipam.runtimes.docker.driver import Driver
@@ -25,7 +25,6 @@ from ringipam.server.routes import Asker
 
 SOCKET = Path("/run/docker/plugins/ringipam.sock")
 """Docker looks for the driver `ringipam` at this path."""
-NONE = Path("none")
 DRAIN_S = 1.0
 Notices = Callable[[], list[str]]
 ENGINE_FILE = "docker-engine"
