@@ -11,6 +11,7 @@ from support.verbs import refusal, restart, submit, until
 import sim.world.releases
 from ringipam.api.cluster import Apply, Prime
 from ringipam.api.leases import Allocate
+from ringipam.core.documents.kinds import KINDS, STAY, Kind
 from ringipam.core.wire.codec import encode
 from ringipam.core.wire.gossip import Offer
 from ringipam.core.wire.links import Envelope, Hello, Message
@@ -211,8 +212,9 @@ def test_the_release_issues_addresses_of_an_unmanaged_pool_with_a_new_field(
         refusal(world, "h1", allocation, OutOfRangeError, "is not managed")
 
 
-def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on() -> None:
+def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on(monkeypatch: pytest.MonkeyPatch) -> None:
     """h3 is linked with h2 only, which runs the release."""
+    monkeypatch.setitem(KINDS, "shelf/", Kind("shelf/", str, STAY))
     world = mixed_world("trt", dial={"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]})
     world.crash("h3")
     submit(world, "h1", Apply(NewerPlan()))
