@@ -138,6 +138,7 @@ def test_every_kind_of_body_comes_back_equal(kind: type, data: st.DataObject) ->
     assert decode(encode(sent)) == sent
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", get_args(Message), ids=lambda kind: kind.__name__)
 @given(data=st.data())
 def test_every_kind_of_message_comes_back_equal(kind: type, data: st.DataObject) -> None:

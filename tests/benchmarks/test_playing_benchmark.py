@@ -1,9 +1,12 @@
 """The benchmark of `play` lets its processes take turns, and reads the figures of each."""
 
+import pytest
+
 from benchmarks.playing import play_in_turns
 from benchmarks.worker import ROOT
 
 
+@pytest.mark.long
 def test_each_version_plays_the_whole_file() -> None:
     figures = play_in_turns({"old": ROOT, "new": ROOT}, hosts=3, minutes=1)
 

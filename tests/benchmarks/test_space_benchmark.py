@@ -33,6 +33,7 @@ def test_every_part_is_measured() -> None:
     assert len(figures["week"][0]["tokens"]) == 1
 
 
+@pytest.mark.long
 def test_a_part_prints_its_bars() -> None:
     done = space("donors")
 

@@ -8,6 +8,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
 sys.path.insert(0, str(Path(__file__).parents[1] / "daemon"))
 
 from process import Daemon
@@ -24,6 +26,7 @@ def _read_all(master: int) -> str:
     return screen.decode()
 
 
+@pytest.mark.long
 def test_a_waiting_command_shows_the_reason_but_not_to_scripts_or_over_a_question(tmp_path: Path) -> None:
     daemon = Daemon(tmp_path, options=OPTIONS)
     environment = {**os.environ, "TERM": "xterm", "RINGIPAM_SOCKET": str(daemon.socket)}

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from ringipam.daemon import DaemonStore
 
 LAUNCHED = """
@@ -23,6 +25,7 @@ sys.exit(main(sys.argv[1:]))
 """
 
 
+@pytest.mark.long
 def test_the_garbage_collector_skips_the_objects_of_the_start(tmp_path: Path) -> None:
     where = ("--data-dir", str(tmp_path / "data"), "--socket", str(tmp_path / "s"), "--listen", "127.0.0.1:0")
     command = [sys.executable, "-c", LAUNCHED, "launch", "--iprange", "10.0.0.0/16", "--name", "h1", *where]

@@ -76,6 +76,7 @@ async def test_a_node_that_only_refuses_is_not_alive_either(manager: socket.sock
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.long
 async def test_a_manager_that_is_gone_or_reads_nothing_holds_up_nobody(
     manager: socket.socket, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -57,6 +57,7 @@ def test_a_bomb_costs_no_more_than_its_bytes(payload: bytes) -> None:
     assert peak_of(payload) <= MEMORY_BASE + MEMORY_PER_BYTE * len(payload)
 
 
+@pytest.mark.long
 def test_no_message_and_no_variant_of_one_costs_more_than_its_bytes() -> None:
     seeds = list(codec_target.seeds())
     for payload in [*seeds, *(codec_target.mutate(random.Random(n).choice(seeds), n) for n in range(500))]:

@@ -84,6 +84,7 @@ def test_the_answer_of_a_device_is_heard(tmp_path: Path) -> None:
         until("it is heard", lambda: inside(lab.hosts[0].namespace, lambda: trio.run(search)) or heard)
 
 
+@pytest.mark.long
 def test_a_daemon_from_a_shell_has_more_files_than_its_clients_can_use_up(tmp_path: Path) -> None:
     with Lab(tmp_path, 1) as lab, limited(files=1024):
         lab.launch_all()
@@ -91,6 +92,7 @@ def test_a_daemon_from_a_shell_has_more_files_than_its_clients_can_use_up(tmp_pa
     assert soft == min(OPEN_FILES, hard)
 
 
+@pytest.mark.long
 @pytest.mark.feature("virtual")
 def test_a_daemon_outlasts_it_with_its_virtual_address(tmp_path: Path) -> None:
     with Lab(tmp_path, 1) as lab:

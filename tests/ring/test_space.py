@@ -301,6 +301,7 @@ def test_an_empty_space_has_nothing_to_issue_or_donate() -> None:
     assert Space().next_wake is None
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @settings(max_examples=400)
 @given(

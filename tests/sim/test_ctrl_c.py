@@ -77,6 +77,7 @@ def ended(
     return process.returncode, said, errors
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("at", "presses"),
     [("ringipam/errors.py:<module>", 1), ("play/reading.py:load", 1), ("play/site.py:Site.join", 2)],
@@ -107,6 +108,7 @@ def test_ctrl_c_ends_a_campaign_with_its_workers() -> None:
     assert ended("campaign", "--seeds", "0..9", "--jobs", "2", at="runs/campaign.py:judge") == (130, "", "")
 
 
+@pytest.mark.long
 def test_a_closed_pipe_ends_the_command_quietly() -> None:
     reader, writer = os.pipe()
     os.close(reader)

@@ -35,6 +35,7 @@ def test_a_fault_strikes_alone_without_a_violation_and_leaves_its_mark(kind: str
     assert struck
 
 
+@pytest.mark.long
 def test_without_faults_none_strikes() -> None:
     result = run(Plan(3, seconds=20, faults="none"))
 

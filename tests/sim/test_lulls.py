@@ -34,6 +34,7 @@ def test_a_fault_strikes_calm_hosts_at_the_end_of_a_lull() -> None:
     assert (result.violation, calm) == (None, [True] * 3)
 
 
+@pytest.mark.long
 def test_a_campaign_says_for_how_long_its_hosts_were_calm(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     small = ["--nodes", "3", "--seconds", "30", "--copies", "0", "--faults", "none", "--json"]
     shares = []

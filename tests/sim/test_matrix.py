@@ -23,6 +23,7 @@ def all_pairs(factors: dict[str, tuple[str, ...]]) -> set[frozenset[tuple[str, s
     return {frozenset([(one, x), (two, y)]) for one, two in couples for x in factors[one] for y in factors[two]}
 
 
+@pytest.mark.long
 @given(factor_tables)
 def test_every_pair_of_levels_meets_in_some_row(factors: dict[str, tuple[str, ...]]) -> None:
     rows = pairwise_rows(factors)

@@ -3,11 +3,14 @@
 import gc
 import weakref
 
+import pytest
+
 from ringipam.api.leases import Release
 from ringipam.errors import NotFoundError
 from sim.assembly import World
 
 
+@pytest.mark.long
 def test_a_world_in_which_a_request_was_refused_is_freed() -> None:
     world = World(hosts=1)
     request = world.ask("h1", Release("nobody"))

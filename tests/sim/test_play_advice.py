@@ -80,6 +80,7 @@ def follow(outcome: Outcome) -> str:
     return said.removeprefix("Advice: set ")
 
 
+@pytest.mark.long
 def test_the_advice_names_the_smallest_range() -> None:
     save(f"{TWO}founders = 1", 100)
 
@@ -108,6 +109,7 @@ def test_a_list_keeps_its_other_ranges() -> None:
     assert follow(played()).startswith('iprange = ["10.32.0.0/26", "10.40.0.0/27", "fd00:32::/64"].')
 
 
+@pytest.mark.long
 @pytest.mark.feature("networks")
 @pytest.mark.parametrize(
     ("setting", "plan", "edited"),
@@ -226,6 +228,7 @@ def test_a_side_that_never_reached_the_ring_does_not_run_dry() -> None:
     assert not re.search("It ran dry|for lack", said)
 
 
+@pytest.mark.long
 def test_no_range_is_enough_for_a_host_that_joins_and_needs_more_than_the_largest_share() -> None:
     events = 'at = "0s", join = { b = 1 } }, { at = "3s", split = ["b"]'
     save('iprange = "10.32.0.0/12"\nhosts = { a = 1 }', 4_100, event=events)

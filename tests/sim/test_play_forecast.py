@@ -41,6 +41,7 @@ def checked_forecasts(folder: Path, load_text: str, events: list[str], hosts: in
     return short_sides
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("load_text", "events", "lasts_s"),
     [
@@ -84,6 +85,7 @@ def test_a_use_that_levels_off_at_all_that_a_side_has_gets_no_promise(tmp_path: 
     assert "it might run dry" in explained(side)[-1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("lifetime", "verdict"), [("7m", "would run dry about"), ("3m", "would never run dry"), ("1s", "would never")]
 )

@@ -94,6 +94,7 @@ def test_a_host_divides_its_starts_among_pools_and_networks_by_weights() -> None
     assert outcome.refused == 0
 
 
+@pytest.mark.long
 def test_a_full_network_refuses_only_its_own_starts() -> None:
     outcome = played(
         f'iprange = "10.32.0.0/16"\n{HOSTS}timeout = "5s"\nevent = [{{ at = "1s", split = ["b"] }}]\n'

@@ -59,6 +59,7 @@ def ten_at_once(world: World, timeout_ms: int) -> list[object]:
     return [request.answer for request in requests]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("searches", "timeout_ms"), [(False, 1_000), (True, 2_000)])
 def test_ten_requests_get_the_last_addresses_of_other_hosts(searches: bool, timeout_ms: int) -> None:
     answers = ten_at_once(nearly_full(searches=searches), timeout_ms)

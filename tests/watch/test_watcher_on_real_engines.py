@@ -120,6 +120,7 @@ def test_what_happens_while_the_engine_is_down_is_not_missed(engine: RealEngine,
         assert holders(client) == {STRANGER, stays}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("engine", [Docker], indirect=True)
 def test_a_claim_outlasts_a_start_of_docker_without_its_data(engine: Docker, daemon: Daemon) -> None:
     with daemon.start() as client:

@@ -300,6 +300,7 @@ def test_what_a_carried_lease_and_another_both_use_is_told_to_the_other() -> Non
     assert reports(solo)[0].ranges == (Range(address, address + 1),)
 
 
+@pytest.mark.long
 def test_a_host_with_many_leases_claims_more_of_them_at_once_after_a_rejoin() -> None:
     world = World(address_range="10.0.0.0/20", checked=False)
     first = leased(answer(world, "h1", Allocate("first", None, 9_000)))

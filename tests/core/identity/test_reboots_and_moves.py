@@ -183,6 +183,7 @@ def test_a_clone_issues_nothing_and_its_original_goes_on(calls_original: bool) -
     answer(world, "h1", Allocate("next", None, 1_000))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hosts", [2, 3])
 def test_a_clone_does_not_go_on_when_its_idle_original_is_cut_off(hosts: int) -> None:
     world = ring(hosts)

@@ -81,6 +81,7 @@ def comes_back_empty(world: World) -> None:
     lose_disk(world, "h1", Init(Mode.ALONE), down_ms=30_000, run_ms=6_000)
 
 
+@pytest.mark.long
 def test_two_hosts_dial_a_dead_member_and_others_take_over_from_them() -> None:
     world = formed()
     world.watch(dials := Dials(world))
@@ -110,6 +111,7 @@ def test_s25_a_founder_that_only_one_host_can_reach_forms_no_second_ring(peers_o
     assert peer_of(world, "h1").cluster == peer_of(world, "h2").cluster
 
 
+@pytest.mark.long
 def test_s25_hosts_that_have_lost_their_links_to_a_living_founder_are_not_its_keepers() -> None:
     world = formed()
     last = farthest_behind(world, "h1")
@@ -132,6 +134,7 @@ def test_s25_hosts_that_cannot_dial_a_founder_behind_nat_are_not_its_keepers() -
     assert peer_of(world, "h1").cluster == peer_of(world, inside).cluster
 
 
+@pytest.mark.long
 def test_the_heal_of_the_only_link_between_two_sites_is_found_within_seconds() -> None:
     world = two_sites()
     world.cut("h9", "h10")
@@ -157,6 +160,7 @@ def test_figures_cross_the_only_link_between_two_calm_sites() -> None:
     until(world, lambda: is_known_everywhere("h3") and is_known_everywhere("h14"), 45_000, 1_000)
 
 
+@pytest.mark.long
 def test_all_hosts_see_each_other_within_a_second_of_a_heal() -> None:
     world = formed()
     peers = [peer_of(world, name) for name in NAMES]

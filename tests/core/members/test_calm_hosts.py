@@ -91,6 +91,7 @@ def knowing_the_last_commit(world: World, host: str) -> set[str]:
 # ── at rest ──────────────────────────────────────────────────────────────────────────────────────
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hosts", [4, COUNT])
 def test_a_calm_host_beats_and_does_the_rest_once_a_minute(hosts: int) -> None:
     world = calmed(world_of(hosts, address_range="10.0.0.0/16", checked=False))
@@ -189,6 +190,7 @@ def test_the_commit_of_a_container_is_known_to_the_hosts_with_its_replicas() -> 
     assert peer(world, "h5").is_calm
 
 
+@pytest.mark.long
 def test_the_commit_of_a_claim_is_known_to_all_neighbours() -> None:
     world = calmed(world_of(COUNT + 4, address_range="10.0.0.0/16", checked=False))
     (lease,) = allocate(world, "h5", ["beside"])

@@ -13,6 +13,7 @@ from sim.assembly import World
 ALARM = re.compile("no_space|no free address|none free|lost")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_no_host_speaks_of_a_lost_disk_or_a_full_range_while_the_ring_forms(seed: int) -> None:
     world = World(seed, hosts=3, copies=2, init="seed=h1,h2", address_range="10.48.0.0/12", checked=False)

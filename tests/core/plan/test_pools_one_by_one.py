@@ -1,5 +1,6 @@
 """Pools and networks that come and go one by one give the same answers as if all had been read at once."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -34,6 +35,7 @@ def pools_of(named: dict[str, Pool], is_retired: bool) -> Pools:
     return known
 
 
+@pytest.mark.long
 @given(st.lists(st.dictionaries(names, st.none() | pools, max_size=2), max_size=8), st.booleans())
 def test_changed_pools_answer_like_new_ones(changes: list[dict[str, Pool | None]], is_retired: bool) -> None:
     named: dict[str, Pool] = {}

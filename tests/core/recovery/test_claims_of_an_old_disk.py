@@ -46,6 +46,7 @@ def rejoined(later: str, *, fenced_ms: int = 15_000, has_ended: bool = False, de
     return world, lease
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("fenced_ms", "dead"), [(500, 0), (15_000, 0), (15_000, 1), (15_000, 2)])
 def test_the_old_holder_does_not_get_the_address_again(fenced_ms: int, dead: int) -> None:
     world, _ = rejoined("printer", fenced_ms=fenced_ms, dead=dead)

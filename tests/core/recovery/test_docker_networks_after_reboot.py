@@ -41,6 +41,7 @@ def networks(world: World):
     return [lease for lease in on_h2(world) if lease.role != ENDPOINT]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("accident", [lost, put_back])
 @pytest.mark.parametrize("remover", ["h1", "h2"])
 def test_nobody_else_gets_the_block_or_a_gateway(accident, remover: str) -> None:

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 from support.lost_disks import OTHERS, user_forgotten
 from support.solo import Solo, granted, request
 from support.verbs import answer, lose_disk, restart, submit, until
@@ -64,6 +65,7 @@ def test_each_container_owns_its_address_again_once_the_former_peer_is_removed()
     assert all(any(lease.at in owned for owned in host.peer.possessed()) for lease in before)
 
 
+@pytest.mark.long
 def test_a_lease_of_a_former_peer_is_not_confirmed_while_that_peer_is_running() -> None:
     """Two hosts were launched with one name on one machine. The first was down for a while."""
     former = "me.00000000ffff"

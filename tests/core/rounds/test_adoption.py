@@ -269,6 +269,7 @@ def test_of_two_claims_at_once_one_succeeds() -> None:
     assert sum(isinstance(request.answer, Leased) for request in requests) == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("failure", ["refused", "cancelled", "crashed", "cut off", "grant lost"])
 def test_a_claim_that_fails_leaves_the_adopted_lease(failure: str) -> None:
     world = with_adopted_db()
@@ -350,6 +351,7 @@ def test_a_host_that_was_removed_by_mistake_takes_its_claim_back() -> None:
     assert in_doubt(world, "h1") == in_doubt(world, "h3") == []
 
 
+@pytest.mark.long
 def test_a_host_of_the_release_before_respects_an_adopted_claim() -> None:
     core = released(ARCHIVE)
     world = World(hosts=3, copies=2, address_range="10.0.0.0/26", released=core, start=False)

@@ -313,6 +313,7 @@ def test_a_gateway_from_a_replica_returns_to_its_host_only_when_all_members_have
     assert leased(answer(world, "h3", ask)) == gateway
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("holder", "host"), [("user:bob", "h3"), ("container", "h2")])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_gateway_from_a_replica_does_not_return_before_its_host_has_heard_of_its_next_holder(

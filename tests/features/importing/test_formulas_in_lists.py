@@ -42,6 +42,7 @@ def test_no_cell_is_a_formula_at_commas_or_at_semicolons(holder: str, note: str)
     assert json.loads(next(csv.DictReader(io.StringIO(text)))["labels"]) == {"note": note}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["csv", "xlsx"])
 @settings(max_examples=40, deadline=None)
 @given(IDS, TEXTS)

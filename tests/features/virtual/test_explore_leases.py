@@ -54,6 +54,7 @@ def test_two_voters_must_not_join_at_once() -> None:
     assert len(result.trace) == 7, "\n".join(result.trace)
 
 
+@pytest.mark.long
 def test_the_command_shows_these_worlds_beside_the_others(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["explore", "--world", "voter-joins", "--depth", "3"]) == 0
     row = next(line.split() for line in capsys.readouterr().out.splitlines() if line.startswith("voter-joins"))

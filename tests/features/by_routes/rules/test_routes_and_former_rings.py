@@ -15,6 +15,7 @@ from ringipam.model.address import parse_cidr
 NETWORK = parse_cidr("10.60.0.0/30")
 
 
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.parametrize(("holder", "is_down"), [("user:bob", False), ("container", False), ("container", True)])
 def test_an_address_that_a_member_has_brought_is_not_chosen_although_no_route_leads_to_it(

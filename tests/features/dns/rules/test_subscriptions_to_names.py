@@ -57,6 +57,7 @@ def is_publishing(world: World, host: str) -> bool:
     return bool(world.hosts[host].peer.state.leases.on_change)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hosts", [3, MANY])
 def test_at_rest_each_host_gets_four_messages_a_minute_and_is_calm(hosts: int) -> None:
     world, _ = at_rest(hosts)
@@ -68,6 +69,7 @@ def test_at_rest_each_host_gets_four_messages_a_minute_and_is_calm(hosts: int) -
     assert all(host.peer.is_calm for host in world.hosts.values())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hosts", [3, MANY])
 def test_the_only_host_with_dns_gets_two_messages_a_minute(hosts: int) -> None:
     world, _ = at_rest(hosts, "h1")
@@ -160,6 +162,7 @@ def test_a_restart_that_one_host_has_missed_is_repaired_within_a_minute(monkeypa
     until(world, lambda: bool(lookups[0].addresses("web")), MINUTE_MS - 4_200, 500)
 
 
+@pytest.mark.long
 def test_pushes_find_one_relay_after_the_link_has_ended() -> None:
     world, (lookup,) = at_rest(MANY, "h1")
     world.cut("h1", "h2")
@@ -225,6 +228,7 @@ def test_a_subscription_ends_if_its_host_is_reachable_but_never_answers() -> Non
     assert not received
 
 
+@pytest.mark.long
 def test_a_host_of_the_release_before_gets_and_gives_names() -> None:
     """h1 reaches the old host by a relay, h2 by a link."""
     world = with_old_host()

@@ -58,6 +58,7 @@ def test_a_subnet_with_a_lease_or_in_a_block_is_skipped(block: int | None) -> No
     assert not create(world, "red", size=26).range.intersect(taken.range)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(6))
 def test_hosts_that_create_at_once_agree_on_one_name_and_keep_two_names_apart(seed: int) -> None:
     world = ring(seed)
@@ -165,6 +166,7 @@ def test_a_name_that_would_not_work_in_dns_or_docker_is_refused(name: str) -> No
     refusal(world, "h1", Apply(read_plan(tomllib.loads(text))), RequestError, "name")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("host", ["h1", "h3"])
 def test_a_network_can_be_created_at_once_after_a_start(seed: int, host: str) -> None:

@@ -280,6 +280,7 @@ def test_a_network_of_which_a_silent_host_owns_a_part_is_removed_after_that_host
     assert accepted(removal(world, "h1", "red"))["changed"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("silent", ["h1", "h3"])
 def test_a_network_is_made_beside_the_release_before_while_a_host_is_silent(silent: str) -> None:
     world = with_old_host(RANGE)

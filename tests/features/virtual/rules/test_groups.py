@@ -356,6 +356,7 @@ def world_with_group(hosts: int, prefer: str) -> tuple[World, Kernels]:
     return world, kernels
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("hosts", "leaving"), [(3, ["h1", "h2"]), (5, ["h1", "h2", "h3"]), (2, ["h1"])])
 def test_v4_the_hosts_that_stay_decide_after_most_voters_have_left(hosts: int, leaving: list[str]) -> None:
     last = f"h{hosts}"
@@ -398,6 +399,7 @@ def test_an_address_stays_up_while_the_daemon_restarts() -> None:
 # ── mode available ────────────────────────────────────────────────────────────
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hosts", [3, 4])
 def test_after_a_partition_one_host_keeps_the_group_even_if_neither_should_have_it(hosts: int) -> None:
     world = World(1, hosts, "10.0.0.0/24", f"consensus={hosts}", checked=False)
