@@ -74,7 +74,7 @@ MUTANTS = (
     one_user(
         "S30",
         "late-second-step",
-        50,
+        81,
         "The owner carries out a second step although the lease was changed after the first one.",
         Edit(LastingRules._why_not_request, "self._stopped.get(known.address) == known.number", "not known.lease.mac"),
     ),

@@ -206,7 +206,7 @@ MUTANTS = (
     one_user(
         "V6",
         "free-before-it-is-down",
-        62,
+        89,
         "An address that left its group is free although members may still have it up.",
         Edit(GroupUse.must_stop, "lease.is_ending or", "False and"),
     ),

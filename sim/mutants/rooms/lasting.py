@@ -22,7 +22,7 @@ MUTANTS = (
     one_user(
         "S29",
         "late-messages-win",
-        35,
+        103,
         "A message that comes late replaces a newer change.",
         Edit(Register.put, "known is not None and known.stamp >= change.stamp", "known == change"),
     ),
@@ -38,7 +38,7 @@ MUTANTS = (
     one_user(
         "S29",
         "free-before-the-release-is-confirmed",
-        3,
+        89,
         "The address of a user is free as soon as somebody asks for its release.",
         Edit(LastingRules.is_confirmed, "return ", "return task.release or "),
     ),
