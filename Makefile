@@ -75,8 +75,11 @@ constraints: | $(VENV)/bin/pip       ## write .ci/constraints.txt from pyproject
 	$(PY) -m uv pip compile --universal --no-header --no-annotate --quiet --all-extras \
 		$(if $(UPGRADE),--upgrade) --output-file $(CONSTRAINTS) pyproject.toml
 
-# Three workers a core, as many tests mostly wait.
-PYTEST := $(PY) -m pytest --numprocesses $$(($$(nproc) * 3)) --dist loadfile --no-loadscope-reorder --costs=build/costs.json
+# Many tests wait for daemons, and the long tests wait most.
+WORKERS_A_CORE := 2
+test-long: WORKERS_A_CORE := 3
+PYTEST = $(PY) -m pytest --numprocesses $$(($$(nproc) * $(WORKERS_A_CORE))) \
+	--dist loadfile --no-loadscope-reorder --costs=build/costs.json
 SELECT := not long or sample
 
 test: env        ## run the checks and the tests, apart from those that are marked `long`
