@@ -81,9 +81,10 @@ test-long: WORKERS_A_CORE := 3
 PYTEST = $(PY) -m pytest --numprocesses $$(($$(nproc) * $(WORKERS_A_CORE))) \
 	--dist loadfile --no-loadscope-reorder --costs=build/costs.json
 SELECT := not long or sample
+BEFORE_TESTS := lint collect
 
 test: env        ## run the checks and the tests, apart from those that are marked `long`
-	@$(MAKE) --no-print-directory --jobs 2 --output-sync lint collect
+	@$(MAKE) --no-print-directory --jobs 2 --output-sync $(BEFORE_TESTS)
 	$(PYTEST) -m '$(SELECT)'
 
 # Compiles the tests once, beside the checks. Otherwise each worker would.
