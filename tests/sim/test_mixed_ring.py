@@ -220,6 +220,7 @@ def test_the_release_keeps_documents_of_an_unknown_kind_and_passes_them_on(monke
     submit(world, "h1", Apply(NewerPlan()))
     world.run_for(5_000)
     world.crash("h1")
+    monkeypatch.undo()  # only the writer knows the kind
     restart(world, "h2")
     world.restart("h3")
     world.run_for(20_000)

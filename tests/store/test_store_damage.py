@@ -152,9 +152,8 @@ def test_a_newer_schema_is_refused(directory: Path) -> None:
 def test_an_older_schema_is_brought_up_to_date(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     before = loaded(directory)
     monkeypatch.setattr(schema, "MIGRATIONS", (*schema.MIGRATIONS, ("CREATE TABLE promises (x TEXT) STRICT",)))
-    monkeypatch.setattr(
-        schema, "_expected", schema._expected.__wrapped__
-    )  # or its cache keeps this table for later tests
+    # The cache would keep this table for later tests.
+    monkeypatch.setattr(schema, "_expected", schema._expected.__wrapped__)
     monkeypatch.setattr(schema, "VERSION", schema.VERSION + 1)
 
     assert loaded(directory) == before
