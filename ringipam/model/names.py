@@ -1,6 +1,7 @@
 """Checks the names of hosts, pools and tags, and finds the host that somebody means."""
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from ringipam.errors import NotFoundError, RequestError
@@ -38,6 +39,13 @@ def names_text(names: Sequence[str], most: int = 10) -> str:
     """List the first names of hosts for a message."""
     distinct = list(dict.fromkeys(names))
     return ", ".join(distinct[:most]) + (f" and {len(distinct) - most} more" if len(distinct) > most else "")
+
+
+def titles(peers: Iterable[str]) -> dict[str, str]:
+    """Return what a message calls each peer: the name of its host, or its whole id if another peer has that name."""
+    names = {peer: peer.rpartition(".")[0] for peer in peers}
+    counts = Counter(names.values())
+    return {peer: name if counts[name] == 1 else peer for peer, name in names.items()}
 
 
 def may_mean(text: str, name: str) -> bool:

@@ -27,7 +27,7 @@ def at(address: str, port: int = 6783) -> Endpoint:
 def host(daemon: str, own: str | None, *, is_reachable: bool = True) -> TunnelHost:
     """With `own` None, its daemon has just started."""
     tunnel = Tunnel(1, 6783, bytes(32), (parse_address(own),)) if own else None
-    return TunnelHost("one", "one.1", f"{daemon}:6783", tunnel, is_reachable)
+    return TunnelHost("one.1", f"{daemon}:6783", tunnel, is_reachable)
 
 
 def paths(other: TunnelHost, here: str, resolved: str = "", *, mtu: int = 1_500, has_ipv6: bool = True) -> Paths:
@@ -44,7 +44,7 @@ def paths(other: TunnelHost, here: str, resolved: str = "", *, mtu: int = 1_500,
 
 
 def seen(other: TunnelHost, here: str = OFFICE, resolved: str = "", *, is_linked: bool = True) -> Whereabouts:
-    return paths(other, here, resolved).with_links(["one"] if is_linked else []).whereabouts["one"]
+    return paths(other, here, resolved).with_links(["one.1"] if is_linked else []).whereabouts["one.1"]
 
 
 def up(where: Whereabouts) -> Contact:
@@ -147,9 +147,9 @@ def test_the_mtu_falls_below_1280_only_without_ipv6(outer: int, has_ipv6: bool, 
     assert paths(host(PUBLIC, PRIVATE), OFFICE, mtu=outer, has_ipv6=has_ipv6).mtu == inside
 
 
-@pytest.mark.parametrize("linked", [["one"], []])
+@pytest.mark.parametrize("linked", [["one.1"], []])
 def test_advertise_is_proposed_only_if_the_daemons_have_no_link(linked: list[str]) -> None:
-    health = Health([host(PRIVATE, PRIVATE)], {"one": 0}, linked, Peers(), has_interface=True, now_s=60)
+    health = Health([host(PRIVATE, PRIVATE)], {"one.1": 0}, linked, Peers(), has_interface=True, now_s=60)
 
     (warning,) = health.warnings()
 

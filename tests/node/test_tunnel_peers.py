@@ -20,7 +20,7 @@ NAMES = "abc"
 def host(name: str, key: str | None = None) -> TunnelHost:
     """With the key "", its record says nothing."""
     key = name if key is None else key
-    return TunnelHost(name, f"{name}.1", f"{name}:6783", Tunnel(1, 6783, key.encode() * 32) if key else None, True)
+    return TunnelHost(name, f"{name}:6783", Tunnel(1, 6783, key.encode() * 32) if key else None, True)
 
 
 def carry_out(there: dict[bytes, set[Cidr]], change: Change) -> None:
@@ -68,6 +68,33 @@ def test_the_key_of_a_removed_host_does_not_go_to_its_silent_heir() -> None:
     peers.changes(OWN, [host("a"), host("b", "")], {PREFIXES[0]: "a"}, {}, 0.0)
 
     peers.changes(OWN, [host("b", "")], {PREFIXES[0]: "b"}, {}, 0.0)
+
+    assert peers.there.keys() == {NOBODY}
+
+
+def test_two_hosts_of_one_name_each_have_a_peer_with_their_prefixes() -> None:
+    peers = Peers()
+
+    peers.changes(OWN, [host("a.1", "x"), host("a.2", "y")], {PREFIXES[0]: "a.1", PREFIXES[1]: "a.2"}, {}, 0.0)
+
+    allowed = {key: peer.allowed for key, peer in peers.there.items()}
+    assert allowed == {b"x" * 32: {PREFIXES[0]}, b"y" * 32: {PREFIXES[1]}}
+
+
+def test_a_host_that_has_lost_its_disk_keeps_its_peer_until_it_says_another_key() -> None:
+    peers, owners = Peers(), {PREFIXES[0]: "a.2"}
+    peers.changes(OWN, [host("a.1", "x")], {PREFIXES[0]: "a.1"}, {}, 0.0)
+    peers.moved.update(owners)
+
+    assert peers.changes(OWN, [host("a.2", "")._replace(former=("a.1",))], owners, {}, 0.0) == []
+    assert peers.changes(OWN, [host("a.2", "n")], owners, {}, 0.0)[-1] == Change(b"x" * 32, is_removed=True)
+
+
+def test_the_key_of_a_removed_host_does_not_go_to_a_silent_host_of_its_name() -> None:
+    peers = Peers()
+    peers.changes(OWN, [host("a.1", "x"), host("a.2", "")], {PREFIXES[0]: "a.1"}, {}, 0.0)
+
+    peers.changes(OWN, [host("a.2", "")], {PREFIXES[0]: "a.2"}, {}, 0.0)
 
     assert peers.there.keys() == {NOBODY}
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from ringipam.core.settings import name_of
 from ringipam.core.wire.members import Tunnel
 from ringipam.features.routes.entries import Entries, NextHop
 from ringipam.features.routes.requests import FindRoutes, TunnelHost
@@ -23,7 +24,7 @@ class Follower:
         self.entries.replan(lambda host, *_: NextHop((devices[host], None)), [])
         self.peers = Peers()
         self._owners: dict[Cidr, str] = {}
-        self._hosts = [TunnelHost(name, name, "", Tunnel(1, 6783, key_of(name)), True) for name in devices]
+        self._hosts = [TunnelHost(name, "", Tunnel(1, 6783, key_of(name)), True) for name in devices]
 
     async def _pause(self) -> None:
         self.on_pause()
@@ -33,7 +34,7 @@ class Follower:
         self._number = answer.number
         for prefix, host in self.entries.take(answer).items():
             self._owners.pop(prefix, None)
-            self._owners.update({prefix: host} if host else {})
+            self._owners.update({prefix: name_of(host)} if host else {})
             self.peers.moved.add(prefix)
         for prefix in list(self.entries.due):
             self.entries.pass_on(prefix)

@@ -4,9 +4,10 @@ As in a router, a prefix is resolved in two steps: the ring names its host, and 
 A prefix is due if either has changed. Only due prefixes are passed on to the table (table.py).
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 from typing import NamedTuple
 
+from ringipam.core.settings import name_of
 from ringipam.features.routes.requests import FoundRoutes, PrefixOwner
 from ringipam.features.routes.table import RouteTable
 from ringipam.kernel.routes import Route
@@ -56,7 +57,7 @@ class Entries:
         """This host's prefixes. Packets to unused addresses end here, and do not go on to another router."""
         self.others: dict[Cidr, PrefixOwner] = {}
         self.lacking: dict[Cidr, str] = {}
-        """Prefix without a route → its host."""
+        """Prefix without a route → its peer."""
         self.due: set[Cidr] = set()
         """The prefixes that the table has yet to hear of."""
         self._find_next_hop: FindNextHop = no_next_hop
@@ -64,14 +65,14 @@ class Entries:
         self._bridges: Sequence[tuple[Cidr, int]] | None = None
 
     def take(self, answer: FoundRoutes) -> dict[Cidr, str]:
-        """Take the prefixes of an answer. Returns the other host of each one that has changed, or ""."""
+        """Take the prefixes of an answer. Returns the other peer of each one that has changed, or ""."""
         gone = {*self.own, *self.others} if answer.is_whole else answer.gone
         moved = dict.fromkeys((*gone, *answer.own), "")
         for prefix in moved:
             self.others.pop(prefix, None)
         for owner in answer.others:
             self.others[owner.prefix] = owner
-            moved[owner.prefix] = owner.host
+            moved[owner.prefix] = owner.peer
         self.own.difference_update(moved)
         self.own.update(answer.own)
         self.due.update(moved)
@@ -81,7 +82,7 @@ class Entries:
         """Take how this host reaches others, and its subnets with their devices. None: own prefixes get no routes."""
         resolved = {key: find_next_hop(*key) for key in self._resolved}
         if hosts := {key[0] for key in resolved if resolved[key] != self._resolved[key]}:
-            self.due.update(prefix for prefix, host, _ in self.others.values() if host in hosts)
+            self.due.update(owner.prefix for owner in self.others.values() if owner.host in hosts)
         if bridges != self._bridges:
             self.due.update(self.own)
         self._find_next_hop = find_next_hop
@@ -97,17 +98,18 @@ class Entries:
             route = Route(prefix, *next_hop.hop) if next_hop.hop else None
             self._table.want(prefix, route, is_tunnelled=next_hop.is_tunnelled)
             if next_hop.reason:
-                self.lacking[prefix] = owner.host
+                self.lacking[prefix] = owner.peer
         else:
             self._table.unwant(prefix)
         self.due.discard(prefix)
 
-    def hosts_without_routes(self, *, is_exported: bool) -> set[str]:
-        """Return the hosts of the prefixes that have no next hop, or whose route the kernel refuses."""
+    def hosts_without_routes(self, silent: Set[str], *, is_exported: bool) -> set[str]:
+        """Name the hosts with a prefix that has no next hop, or whose route the kernel refuses, but no silent peer."""
         refused = self._table.refused
         if is_exported:
             return set() if self.own.isdisjoint(refused) else {self._name}
-        return {*self.lacking.values(), *(self.others[prefix].host for prefix in refused if prefix in self.others)}
+        peers = {*self.lacking.values(), *(self.others[prefix].peer for prefix in refused if prefix in self.others)}
+        return set(map(name_of, peers - silent))
 
     def of_own(self) -> Iterator[Entry]:
         return map(self._exported, sorted(self.own, key=_order) if self._bridges is not None else ())

@@ -313,4 +313,4 @@ class RouteMaintainer:
         """A silent host and a tunnel have warnings of their own, and a daemon on this machine needs no route."""
         if self._plan.is_alone or self._ring.forbids_plain_packets:
             return set()
-        return self._entries.hosts_without_routes(is_exported=self.mode == "export") - self._ring.found.silent
+        return self._entries.hosts_without_routes(self._ring.found.silent, is_exported=self.mode == "export")

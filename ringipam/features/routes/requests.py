@@ -25,20 +25,22 @@ class PrefixOwner(NamedTuple):
     host: str
     next_hops: tuple[int, ...]
     """Its addresses on its networks, where it takes packets for them."""
+    peer: str
 
 
 TunnelState = Literal["off", "trying", "on"]
 
 
 class TunnelHost(NamedTuple):
-    """Another host. Of several peers with one name, it is the one that can be reached."""
+    """Another host. It is known by its peer, as two hosts may have one name."""
 
-    name: str
     peer: str
     address: str
     tunnel: TunnelEnd | None
     """None if it has said nothing since this daemon or its own has started."""
     is_reachable: bool
+    former: tuple[str, ...] = ()
+    """The peers that it was before it lost its data, until they are removed."""
 
 
 class WantedTunnels(NamedTuple):
@@ -74,7 +76,7 @@ class FoundRoutes(Struct, frozen=True, gc=False):
     own_addresses: tuple[int, ...] = ()
     """The addresses in the ranges that hosts have themselves."""
     silent: frozenset[str] = frozenset()
-    """The names of the hosts that cannot be reached."""
+    """The peers that cannot be reached."""
     tunnels: WantedTunnels = WantedTunnels()
     networks: Networks = Networks()
     next_hops: frozenset[int] = frozenset()

@@ -19,13 +19,14 @@ from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.core.wire.members import Member, Standing
 from ringipam.features.routes.prefixes import Stretch
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner, TunnelHost, WantedTunnels
+from ringipam.features.routes.successors import OF_SUCCESSORS, Successors
 from ringipam.features.routes.switch import SWITCH, TunnelSwitch, is_withholding, state_of, tunnel_of
 from ringipam.features.routes.unused import UnusedRanges
 from ringipam.features.routes.view import View, parts_within
 from ringipam.model.address import Cidr, Range, prefixes_of
 from ringipam.model.lease import BLOCK, CONTAINER, GROUP, is_gateway_id
 
-FOLLOWED = TUNNELS.prefix, ADDED.prefix, ROUTED.prefix, NETWORKS.prefix
+FOLLOWED = TUNNELS.prefix, ADDED.prefix, ROUTED.prefix, NETWORKS.prefix, *OF_SUCCESSORS
 """The documents on which the answer depends, beside the pools and groups."""
 
 
@@ -62,6 +63,7 @@ class NextHops(Part):
         self._disputes = disputes
         self._unused = unused
         self._networks = CurrentNetworks()
+        self._successors = Successors(state)
         self._view = View(state.possession, state.me)
         self._frame = FoundRoutes()
         """The answer without prefixes."""
@@ -96,6 +98,7 @@ class NextHops(Part):
             self.members.departures,
             [(member.peer, member.address, member.next_hops, member.strays) for member in members.values()],
             [peer for peer in members if not self.members.reachable(peer)],
+            self.shared.changes(OF_SUCCESSORS),
             self.ranges.all,
             list(self.ranges.excluded),
             self.pools.all,
@@ -143,8 +146,8 @@ class NextHops(Part):
             found.setdefault(self._view.peers.get(prefix, ""), []).append(prefix)
         own = tuple(found.pop(self.me, ()))
         gone = tuple(found.pop("", ()))
-        hosts = ((owned, name_of(peer), self._next_hops[peer]) for peer, owned in found.items())
-        others = tuple(PrefixOwner(prefix, name, hops) for owned, name, hops in hosts for prefix in owned)
+        hosts = ((owned, name_of(peer), self._next_hops[peer], peer) for peer, owned in found.items())
+        others = tuple(PrefixOwner(prefix, name, hops, peer) for owned, name, hops, peer in hosts for prefix in owned)
         return replace(self._frame, own=own, others=others, gone=gone)
 
     def _publish(self, hops: tuple[int, ...]) -> None:
@@ -224,17 +227,7 @@ class NextHops(Part):
     def _new_frame(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
         """Work out all that does not follow from the ring."""
         is_in_ring = self.possession.cluster and not self.members.gone(self.me)
-        reachable = {peer for peer in members if self.members.reachable(peer)}
-        alive = {name_of(peer): peer for peer in members if peer in reachable}
-
-        def host_of(owner: str) -> str:
-            """The containers of a former peer are on the same machine as its successor."""
-            if owner in reachable:
-                return owner
-            if (successor := alive.get(name_of(owner))) is not None:
-                return successor
-            return owner if owner in members else ""
-
+        host_of = self._successors.host_of
         hosts = {address: host_of(peer) for address, peer in self.register.moved.items()}
         moved = {address: host for address, host in hosts.items() if host and not self.members.gone(host)}
         ranges = self.ranges.all if is_in_ring else ()
@@ -250,7 +243,7 @@ class NextHops(Part):
             retired=tuple(whole for whole in self.ranges.all if whole.range in self.pools.retired),
             unrouted=tuple(prefix for span in unrouted for prefix in prefixes_of(span)),
             own_addresses=tuple(sorted(own_addresses)),
-            silent=frozenset(map(name_of, self.members.others())) - {name_of(peer) for peer in self.members.in_reach()},
+            silent=frozenset(self.members.others()).difference(self.members.in_reach()),
             tunnels=tunnels._replace(places=self._places(unrouted)) if tunnels.switch else tunnels,
             networks=self._networks(self.shared),
             next_hops=frozenset(hop for member in others for hop in member.next_hops),
@@ -264,17 +257,11 @@ class NextHops(Part):
             has_heard = SWITCH in self.shared.documents or self.shared.compared or not self.members.others()
             is_known = self.members.gone(self.me) or (bool(self.possession.cluster) and has_heard)
             return WantedTunnels(is_known=is_known, is_withholding=withholds)
-        others = (members[peer] for peer in self.members.others() if name_of(peer) != self.settings.name)
-        best_last = sorted(others, key=lambda member: (self._is_heard(member), member.peer))
-        by_name = {name_of(member.peer): member for member in best_last}  # the last member of a name counts
         hosts = tuple(
-            TunnelHost(name, member.peer, member.address, tunnel_of(member), self.members.reachable(member.peer))
-            for name, member in sorted(by_name.items())
+            TunnelHost(peer, members[peer].address, tunnel_of(members[peer]), self.members.reachable(peer), former)
+            for peer, former in self._successors.other_hosts().items()
         )
         return WantedTunnels(state, switch, hosts, self._places(()), is_withholding=withholds)
-
-    def _is_heard(self, member: Member) -> tuple[bool, bool]:
-        return self.members.reachable(member.peer), tunnel_of(member) is not None
 
     def _places(self, unrouted: Sequence[Range]) -> tuple[tuple[Cidr, Range], ...]:
         """Return where this host's addresses in the tunnel may be: in open ranges, routed, and not for a pool."""

@@ -34,8 +34,9 @@ from ringipam.features.routes.requests import (
     TellTunnel,
     TunnelState,
 )
+from ringipam.features.routes.successors import Successors
 from ringipam.model.lease import is_tunnel_address
-from ringipam.model.names import names_text
+from ringipam.model.names import names_text, titles
 from ringipam.model.paths import ADVERTISE, against_tunnels
 
 SWITCH, ATTEMPT = TUNNELS.name("state"), TUNNELS.name("attempt")
@@ -87,6 +88,7 @@ class TunnelSwitch(Part):
         self._election = peer.election
         self._receipts = peer.receipts
         self._releases = peer.releases
+        self._successors = Successors(peer.state)
         self._switch_once_learned = OnceLearned(peer.state, self._switch)
         self._attempt: _Attempt | None = None
         self._switching_on: Waiting[None] = Waiting(peer.state)
@@ -210,7 +212,8 @@ class TunnelSwitch(Part):
         if (state, switch) != ("trying", attempt.switch):
             self._answer(NotReadyError("somebody else has switched the tunnels meanwhile: see `ringipam tunnels`"))
             return
-        said = {name_of(member.peer): tunnel_of(member) for member in self.members.present()}
+        hosts = titles([self.me, *self._successors.other_hosts()])
+        said = {hosts[member.peer]: tunnel_of(member) for member in self.members.present() if member.peer in hosts}
         ends = {host: tunnel for host, tunnel in sorted(said.items()) if tunnel and tunnel.switch == switch}
         problems = [f"{host} has no tunnel ({end.problem})" for host, end in ends.items() if end.problem]
         attempt.aside = [host for host, end in ends.items() if not end.port]

@@ -8,6 +8,7 @@ way.
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from ringipam.core.settings import name_of
 from ringipam.features.routes.requests import TunnelHost, TunnelHostReport
 from ringipam.features.routes.tunnel_peers import Peers
 from ringipam.model.address import address_text
@@ -23,9 +24,9 @@ class Health(NamedTuple):
 
     hosts: Sequence[TunnelHost]
     since_s: Mapping[str, float]
-    """Host → since when it is wanted as a peer."""
+    """Peer → since when it is wanted as a peer."""
     linked: Container[str]
-    """The hosts whose daemons have a connection to this one."""
+    """The peers whose daemons have a connection to this one."""
     peers: Peers
     has_interface: bool
     now_s: float
@@ -35,11 +36,11 @@ class Health(NamedTuple):
         return [host for host in self.hosts if (not host.tunnel or host.tunnel.port) and self.why_not(host)]
 
     def is_new(self, host: TunnelHost) -> bool:
-        return self.now_s < self.since_s[host.name] + GRACE_S
+        return self.now_s < self.since_s[host.peer] + GRACE_S
 
     def why_not(self, host: TunnelHost) -> str:
         """Say why there is no tunnel to a host, or return ""."""
-        contact = self.peers.contacts.get(self.peers.keys.get(host.name, b""))
+        contact = self.peers.contacts.get(self.peers.keys.get(host.peer, b""))
         if host.tunnel and not host.tunnel.port:
             return NO_PART
         if contact is not None and not contact.is_silent(self.now_s):
@@ -52,7 +53,7 @@ class Health(NamedTuple):
             return "it has not told its key yet"
         if not self.has_interface:
             return "see this host"
-        if host.name not in self.linked:
+        if host.peer not in self.linked:
             return (
                 f"no handshake, and the daemons have no link either: {ADVERTISE}. Otherwise open TCP and UDP port"
                 f" {host.tunnel.port} between the hosts"
@@ -63,17 +64,17 @@ class Health(NamedTuple):
         reasons: dict[str, list[str]] = {}
         for host in self.silent():
             if host.is_reachable and not self.is_new(host):
-                reasons.setdefault(self.why_not(host), []).append(host.name)
+                reasons.setdefault(self.why_not(host), []).append(name_of(host.peer))
         for why, names in reasons.items():
             yield f"no tunnel leads to {names_text(names)}: {why}"
 
     def report(self, host: TunnelHost) -> TunnelHostReport:
-        key = self.peers.keys.get(host.name, b"")
+        key = self.peers.keys.get(host.peer, b"")
         peer = self.peers.there.get(key)
         contact = self.peers.contacts.get(key)
         heard_s = contact.heard_s if contact else None
         return TunnelHostReport(
-            host=host.name,
+            host=name_of(host.peer),
             endpoint=str(peer.endpoint) if peer and peer.endpoint else "",
             handshake_s=None if heard_s is None else round(self.now_s - heard_s),
             addresses=list(map(address_text, host.tunnel.addresses if host.tunnel else ())),

@@ -38,7 +38,7 @@ class TunnelInterface:
         self.peers = Peers()
         self._device: wireguard.Device | None = None
         self._owners: dict[Cidr, str] = {}
-        """Prefix → the other host that has it."""
+        """Prefix → the peer of the other host that has it."""
 
     @property
     def backend(self) -> str:

@@ -70,7 +70,7 @@ def find_paths(hosts: Iterable[TunnelHost], named: Mapping[str, Sequence[int]], 
     for host in hosts:
         if host.address:
             known = daemon_addresses(host, named)
-            whereabouts[host.name] = _whereabouts(host, known, ways)
+            whereabouts[host.peer] = _whereabouts(host, known, ways)
             reached.update(known)
     return Paths(whereabouts, _sources(reached, ways), mtu_inside(_lowest_mtu(reached, ways), has_ipv6=has_ipv6))
 

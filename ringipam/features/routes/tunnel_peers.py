@@ -25,7 +25,7 @@ the peer with a shorter prefix. The second takes prefixes away."""
 class Peers:
     def __init__(self) -> None:
         self.keys: dict[str, bytes] = {}
-        """Host → its key. It stays while the host's record says nothing, as after a start of its daemon."""
+        """A host's peer id → its key. It stays while the host's record says nothing, as after a start of its daemon."""
         self.contacts: dict[bytes, Contact] = {}
         self.there: dict[bytes, Peer] = {}
         """The peers of the interface, as they were read and then changed."""
@@ -135,14 +135,19 @@ class Peers:
         return added, unneeded
 
     def _learn_keys(self, own_key: bytes, hosts: Sequence[TunnelHost], owners: Mapping[Cidr, str]) -> None:
-        before, names = self.keys, {host.name for host in hosts}
-        self._shut_out = (self._shut_out | {key for name, key in before.items() if name not in names}) & {*self.there}
-        said = {host.name: host.tunnel.key for host in hosts if host.tunnel}
-        self.keys = {name: key for name, key in (before | said).items() if name in names and len(key) == len(own_key)}
-        self.keys = {name: key for name, key in self.keys.items() if key != own_key}
+        ids = {host.peer for host in hosts}
+        successors = {former: host.peer for host in hosts for former in host.former}
+        # The interface outlasts a lost disk, so a successor has the key of its former peer until it says another.
+        inherited = {successors[peer]: key for peer, key in self.keys.items() if peer in successors}
+        removed = {key for peer, key in self.keys.items() if peer not in ids and peer not in successors}
+        self._shut_out = (self._shut_out | removed) & {*self.there}
+        said = {host.peer: host.tunnel.key for host in hosts if host.tunnel}
+        known = inherited | self.keys | said
+        self.keys = {peer: key for peer, key in known.items() if peer in ids and len(key) == len(own_key)}
+        self.keys = {peer: key for peer, key in self.keys.items() if key != own_key}
         # After a start of this daemon, only the interface knows the key of a host that has said nothing yet.
-        for name in sorted(names - said.keys() - self.keys.keys()):
+        for peer in sorted(ids - said.keys() - self.keys.keys()):
             free = self.there.keys() - {*self.keys.values(), NOBODY, *self._shut_out}
-            shares = [(sum(owners.get(prefix) == name for prefix in self.there[key].allowed), key) for key in free]
+            shares = [(sum(owners.get(prefix) == peer for prefix in self.there[key].allowed), key) for key in free]
             if shares and max(shares)[0]:
-                self.keys[name] = max(shares)[1]
+                self.keys[peer] = max(shares)[1]

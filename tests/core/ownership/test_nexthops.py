@@ -131,7 +131,7 @@ def test_the_ranges_of_a_former_peer_lead_to_the_same_host() -> None:
     solo.receive(new, Rumour(1, (owned,), (Member(former, "b:1", 9, Health.DEAD, ()),)))
     solo.receive(new, Rumour(2, (), (Member(new, "b:1", 9, Health.ALIVE, (), next_hops=(HOP,)),)))
 
-    assert found(solo).others == (PrefixOwner(parse_cidr("10.0.0.8/29"), "b", (HOP,)),)
+    assert found(solo).others == (PrefixOwner(parse_cidr("10.0.0.8/29"), "b", (HOP,), new),)
 
 
 def test_no_route_leads_to_the_host_that_only_keeps_the_lease_of_a_user_of_another_ring() -> None:
