@@ -295,12 +295,11 @@ class Surroundings:
 
     async def _search(self, link: Link, network: Cidr, addresses: Collection[int]) -> dict[int, str]:
         """Return who answered for each address, or "" if nobody did. Those that are not certain yet are left out."""
+        if not await self._may_search(link, network, addresses):
+            return {}
         device = link.number
         answers = await self._announcements.search(device, addresses)
         found = {address: mac for address, mac in answers.items() if mac}
-        is_new = trio.current_time() < (self._up_s or {}).get(device, 0.0) + QUIET_S
-        if is_new and (network, device) not in self._only_parents and not self._is_forwarding(link, found.values()):
-            return {}
         await self._check_proxies(device, network)
         for mac, count in Counter(found.values()).items():
             key = device, network, mac
@@ -309,6 +308,14 @@ class Surroundings:
         strangers = {at: mac for at, mac in found.items() if not self._proxies.get((device, network, mac))}
         self._announcements.watch(device, [address for address in answers if address not in strangers])
         return dict.fromkeys(answers, "") | {at: self._answer(device, mac) for at, mac in strangers.items()}
+
+    async def _may_search(self, link: Link, network: Cidr, addresses: Collection[int]) -> bool:
+        """Whether a search that begins now counts. A switch that forwards only at its end has dropped its probes."""
+        is_new = trio.current_time() < (self._up_s or {}).get(link.number, 0.0) + QUIET_S
+        if not is_new or (network, link.number) in self._only_parents or self._is_forwarding(link, ()):
+            return True
+        answers = await self._announcements.search(link.number, addresses)
+        return self._is_forwarding(link, filter(None, answers.values()))
 
     def _is_forwarding(self, link: Link, answered: Iterable[str]) -> bool:
         """Whether the switch has let a neighbour answer since an interface came up. Containers answer without it."""

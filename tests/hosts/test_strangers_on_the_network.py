@@ -1,17 +1,23 @@
 """On real networks, an address that another device uses gets no new holder (docs/operations/other-devices.md)."""
 
 import json
+import socket
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
-from daemons import ask, until, warnings
+from daemons import ask, stopped, until, warnings
 from lab import RINGIPAM, Host, Lab, entering, run
 from support.repeating import twice
+
+from ringipam.host.announcements import SEARCHES
+from ringipam.kernel.namespaces import inside
 
 pytestmark = [pytest.mark.long, pytest.mark.root]
 
@@ -101,12 +107,12 @@ def test_a_gateway_that_is_back_on_the_host_for_another_holder_is_not_taken_agai
 
 def test_a_container_of_docker_gets_none_even_if_it_asks_for_it(lab: Lab) -> None:
     host = lab.hosts[1]
-    socket = host.directory / "docker"
+    plugin = host.directory / "docker"
     host.stop()
-    host.launch(*lab.peers_of(host), "--docker-plugin", str(socket))
+    host.launch(*lab.peers_of(host), "--docker-plugin", str(plugin))
 
     def docker(call: str, **body: object) -> Any:
-        status, answer = ask(socket, "POST", f"/IpamDriver.{call}", json.dumps(body))
+        status, answer = ask(plugin, "POST", f"/IpamDriver.{call}", json.dumps(body))
         assert status == 200
         return json.loads(answer)
 
@@ -148,6 +154,12 @@ def has(host: Host, address: str) -> bool:
     return f" {address}/" in run(*host.inside, "ip", "-o", "address")
 
 
+def bring_up(host: Host, card: str) -> None:
+    """Set a card up, and wait for its carrier. The kernel may take a second to report that."""
+    run(*host.inside, "ip", "link", "set", card, "up")
+    until(f"{card} runs", lambda: "state UP" in run(*host.inside, "ip", "link", "show", card))
+
+
 def test_conflicts_names_the_card_and_the_interface_and_an_operator_can_accept_the_answer(lab: Lab) -> None:
     host = lab.hosts[0]
     shown = [one for one in host.view("conflicts")["conflicts"] if one["first"] in STRANGERS]
@@ -179,6 +191,27 @@ def test_a_holder_keeps_its_address_over_a_restart_although_it_answers(lab: Lab)
     assert container
 
 
+@contextmanager
+def awaiting_search(host: Host) -> Iterator[None]:
+    """At the end of the block, wait until the daemon has sent the last probe of a search on br0."""
+    with inside(host.namespace, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW)) as tap:
+        tap.bind(("br0", socket.ETH_P_ALL))
+        yield
+        end_s = time.monotonic() + 30
+        probes = Counter[bytes]()
+        while SEARCHES not in probes.values():
+            tap.settimeout(max(0.0, end_s - time.monotonic()))
+            frame = tap.recv(100)
+            protocol, sender, target = frame[12:14], frame[28:32], frame[38:42]
+            if protocol == socket.ETHERTYPE_ARP.to_bytes(2) and not any(sender):
+                probes[target] += 1
+
+
+def look_for_loops(lab: Lab) -> None:
+    """A port that comes up now listens for 3 s, learns for 3 s, and then forwards. Usually that takes 30 s."""
+    run(*entering(lab.switch), "ip", "link", "set", "br0", "type", "bridge", "forward_delay", "300", "stp_state", "1")
+
+
 def test_a_switch_that_looks_for_loops_before_it_forwards_hides_no_stranger(tmp_path: Path) -> None:
     taken = {f"10.99.0.{number}" for number in range(1, 21)}
     with Lab(tmp_path, 2, RANGE) as lab:
@@ -194,23 +227,9 @@ def test_a_switch_that_looks_for_loops_before_it_forwards_hides_no_stranger(tmp_
         run(*entering(lab.switch), "ip", "link", "set", "p1", "down")
         until("the link is down", lambda: "state DOWN" in run(*host.inside, "ip", "link", "show", "br0"))
         host.launch(*lab.peers_of(host))
-        # The port listens for 6 s, learns for 6 s, and then forwards. With the usual settings it takes 30 s.
-        run(
-            *entering(lab.switch),
-            "ip",
-            "link",
-            "set",
-            "br0",
-            "type",
-            "bridge",
-            "forward_delay",
-            "600",
-            "stp_state",
-            "1",
-        )
-        run(*entering(lab.switch), "ip", "link", "set", "p1", "up")
-        until("the link is up", lambda: "LOWER_UP" in run(*host.inside, "ip", "link", "show", "br0"))
-        time.sleep(4)  # by then, the daemon has noticed, also on a busy machine
+        look_for_loops(lab)
+        with awaiting_search(host):
+            host.mend()
 
         assert host.allocate("c1").partition("/")[0] not in taken
 
@@ -251,7 +270,7 @@ def test_each_interface_in_the_network_of_an_address_is_searched(tmp_path: Path,
         run(*entering(lab.switch), "ip", "link", "set", "eth1", "up")
         run(*entering(lab.switch), "sysctl", "net.ipv4.conf.all.arp_ignore=1")  # it answers on one interface only
         run(*entering(lab.switch), "ip", "address", "add", "10.99.0.1/24", "dev", device_on)
-        run(*host.inside, "ip", "link", "set", "eth1", "up")
+        bring_up(host, "eth1")
         run(*host.inside, "ip", "address", "add", "10.99.0.201/24", "dev", "br0")
         run(*host.inside, "ip", "address", "add", f"10.99.0.202/{length}", "dev", "eth1")
         run(*host.inside, "ip", "route", "add", "default", "via", "192.168.77.250")
@@ -261,6 +280,7 @@ def test_each_interface_in_the_network_of_an_address_is_searched(tmp_path: Path,
 
 
 def test_the_containers_on_a_bridge_do_not_show_that_the_switch_forwards(tmp_path: Path) -> None:
+    """Nor does a search count if the switch begins to forward between its last probe and its end."""
     with Lab(tmp_path, 1, "10.99.0.0/25") as lab:
         (host,) = lab.hosts
         switch = entering(lab.switch)
@@ -268,14 +288,20 @@ def test_the_containers_on_a_bridge_do_not_show_that_the_switch_forwards(tmp_pat
         run(*host.inside, "ip", "-batch", "-", input_text=f"{card}\naddress add 10.99.0.201/24 dev br0\n")
         run(*switch, "ip", "link", "set", "br0", "address", "02:00:5e:10:00:01")  # not that of the switch's port
         run(*switch, "ip", "address", "add", "10.99.0.1/24", "dev", "br0")
+        run(*switch, "ip", "address", "add", "192.168.77.250/24", "dev", "br0")  # a ping to it does not give away .1
         host.start_container("10.99.0.202/24", bridge="br0")
         for neighbour in ("10.99.0.1", "10.99.0.202"):
             run(*host.inside, "ping", "-c", "1", neighbour)
         run(*switch, "ip", "link", "set", "p1", "down")
-        run(*switch, "ip", "link", "set", "br0", "type", "bridge", "forward_delay", "600", "stp_state", "1")
-        host.launch()
-        run(*switch, "ip", "link", "set", "p1", "up")  # it forwards after 12 s
-        time.sleep(4)  # by then, the daemon has noticed
+        until("the card is down", lambda: "state LOWERLAYERDOWN" in run(*host.inside, "ip", "link", "show", "card"))
+        look_for_loops(lab)
+        host.launch("--init", "alone")
+        host.cli("prime")
+        with awaiting_search(host):
+            host.mend()
+        with stopped(host.daemon):
+            ping = *host.inside, "ping", "-c1", "-W1", "192.168.77.250"
+            until("the switch forwards", lambda: "1 received" in run(*ping, check=False), 30)
 
         assert host.allocate("c1") == "10.99.0.2/25"
 
@@ -411,7 +437,7 @@ def test_strangers_are_searched_for_on_the_parent_of_a_macvlan_that_has_no_addre
     host, subnet = lab.hosts[0], "203.0.113.0/28"
     commands = f"link add wire up type veth peer wire netns {host.namespace}\naddress add 203.0.113.2/28 dev wire\n"
     run(*entering(lab.switch), "ip", "-batch", "-", input_text=commands)
-    run(*host.inside, "ip", "link", "set", "wire", "up")
+    bring_up(host, "wire")
     run(*RINGIPAM, "range", "add", subnet, "--yes", "--socket", str(host.socket))
 
     _, refused = cni(
