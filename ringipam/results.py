@@ -675,6 +675,14 @@ class UsageDict(TypedDict):
     usage: list[AreaDict]
 
 
+class UsedDict(TypedDict):
+    prefix: str
+    was: str
+    """Why the prefix was foreign. Empty if it was not."""
+    foreign: list[str]
+    """The foreign prefixes that overlap it now."""
+
+
 class PastLeaseDict(TypedDict):
     lease: str
     id: str
@@ -792,6 +800,18 @@ class PendingDict(TypedDict):
     waiting_for: str
 
 
+class ForeignDict(TypedDict):
+    """A prefix that something else uses."""
+
+    prefix: str
+    reason: Literal["excluded", "covered", "card", "router", "bridge", "subnet"]
+    hosts: list[str]
+    """The hosts that report it."""
+    why: str
+    leases: int
+    """How many leases this host has there."""
+
+
 class StatusDict(TypedDict):
     peer: NameDict
     ranges: list[RangeDict]
@@ -814,6 +834,7 @@ class StatusDict(TypedDict):
     warnings: list[str]
     slow_commit_s: float
     """The longest commit of the last minute if it took 1 s or more, or 0."""
+    foreign: list[ForeignDict]
 
 
 class EventDict(TypedDict):

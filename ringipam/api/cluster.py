@@ -8,7 +8,7 @@ from ringipam.api.fields import DryRun, Text, Timeout
 from ringipam.api.leases import LeaseReport
 from ringipam.api.request import Answer, Ask, Json, Outer, Report, Request, Verb, about, served
 from ringipam.errors import NotReadyError
-from ringipam.model.address import Address, Cidr, Network, parse_range, parse_span
+from ringipam.model.address import Address, Cidr, Network, parse_prefix, parse_range, parse_span
 from ringipam.model.hostport import peer_endpoint
 from ringipam.model.plan import Plan, read_plan
 
@@ -156,6 +156,24 @@ class AddRange(Request[AddedReport], frozen=True):
     @override
     async def send(self, ask: Ask) -> Answer:
         return await with_a_ring(ask, self, self.timeout_ms)
+
+
+class UsedReport(Report):
+    prefix: str
+    was: Annotated[str, about("Why the prefix was foreign. Empty if it was not.")]
+    foreign: Annotated[list[str], about("The foreign prefixes that overlap it now.")]
+
+
+@served("POST /v1/ranges/use", "use_prefix", "admin")
+class UsePrefix(Request[UsedReport], frozen=True):
+    """Declare that a foreign prefix is ours after all. All hosts then issue and route its addresses.
+
+    It lifts an exclusion of exactly this prefix, and overrules what hosts report of it. Other prefixes stay foreign,
+    also those inside it. It raises OutOfRangeError if the prefix lies in no range.
+    """
+
+    prefix: Annotated[Cidr, Outer("As a CIDR, or one address.", parse_prefix, str, also=Network)]
+    undo: Annotated[bool, Outer("Let the reports of the hosts count again.")] = False
 
 
 class ResolvedReport(Report):

@@ -374,6 +374,15 @@ class AsyncMethods:
     async def use(self, address: str | Address, on: bool = True) -> None:
         """Mark a spare address as used, although no socket of this host uses it. `on=False` removes the mark."""
 
+    async def use_prefix(self, prefix: str | Network, undo: bool = False) -> results.UsedDict:
+        """Declare that a foreign prefix is ours after all. All hosts then issue and route its addresses.
+
+        It lifts an exclusion of exactly this prefix, and overrules what hosts report of it. Other prefixes stay
+        foreign, also those inside it. It raises OutOfRangeError if the prefix lies in no range.
+
+        :param prefix: As a CIDR, or one address.
+        :param undo: Let the reports of the hosts count again."""
+
     async def why(self, address: str | Address) -> results.ExplanationDict:
         """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`."""
 
@@ -949,6 +958,15 @@ class BlockingMethods:
 
     def use(self, address: str | Address, on: bool = True) -> None:
         """Mark a spare address as used, although no socket of this host uses it. `on=False` removes the mark."""
+
+    def use_prefix(self, prefix: str | Network, undo: bool = False) -> results.UsedDict:
+        """Declare that a foreign prefix is ours after all. All hosts then issue and route its addresses.
+
+        It lifts an exclusion of exactly this prefix, and overrules what hosts report of it. Other prefixes stay
+        foreign, also those inside it. It raises OutOfRangeError if the prefix lies in no range.
+
+        :param prefix: As a CIDR, or one address.
+        :param undo: Let the reports of the hosts count again."""
 
     def why(self, address: str | Address) -> results.ExplanationDict:
         """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`."""

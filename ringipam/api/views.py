@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Annotated, Literal, Self
 
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET, UnsetType, field
 
 from ringipam.api.fields import AddressField
 from ringipam.api.leases import LeaseReport
@@ -13,6 +13,7 @@ from ringipam.model.address import Range, address_text
 from ringipam.model.closed import Closed
 from ringipam.model.lease import Lease
 from ringipam.model.paths import RouteMode
+from ringipam.model.prefixes import Reason
 from ringipam.model.times import time_text
 
 NodeState = Literal["ready", "idle", "electing", "no_space", "left", "fenced", "refusing"]
@@ -57,6 +58,16 @@ class PendingReport(Report):
     waiting_for: str
 
 
+class ForeignReport(Report):
+    """A prefix that something else uses."""
+
+    prefix: str
+    reason: Reason
+    hosts: Annotated[list[str], about("The hosts that report it.")]
+    why: str
+    leases: Annotated[int, about("How many leases this host has there.")]
+
+
 class StatusReport(Report):
     peer: NameReport
     ranges: list[RangeReport]
@@ -75,6 +86,7 @@ class StatusReport(Report):
     pending: list[PendingReport]
     warnings: list[str]
     slow_commit_s: Annotated[float, about("The longest commit of the last minute if it took 1 s or more, or 0.")] = 0.0
+    foreign: list[ForeignReport] = field(default_factory=list)
 
 
 @served("GET /v1/status", "status", "read", method=False)

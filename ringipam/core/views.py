@@ -47,6 +47,7 @@ from ringipam.core.recovery.replication import Replication
 from ringipam.core.rounds.leaving import Leaving
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.core.unleased.prefix_reports import PrefixReports
 from ringipam.core.wire.members import Health, Member, Standing
 from ringipam.model.address import Cidr, Range, address_text
 from ringipam.model.lease import (
@@ -84,6 +85,7 @@ class Views(Part):
         planner: Planner,
         usage: Usage,
         defaults: Defaults,
+        prefixes: PrefixReports,
     ) -> None:
         super().__init__(state)
         self._parts = state.parts
@@ -98,6 +100,7 @@ class Views(Part):
         self._replication = replication
         self._usage = usage
         self._defaults = defaults
+        self._prefixes = prefixes
         self._views: dict[type[Verb], Callable[[], Answer]] = {
             ShowRing: self.ring,
             ShowPeers: self.peers,
@@ -137,6 +140,7 @@ class Views(Part):
             peers=self._health(),
             pending=self._allocator.describe_requests(),
             warnings=[text for part in self._parts for text in part.warnings()],
+            foreign=self._prefixes.show(),
         )
 
     def _devices(self) -> int:
@@ -184,8 +188,9 @@ class Views(Part):
         if self.possession.complete():
             default = [cidr for cidr in self.ranges.all if self._is_default(cidr)]
             own = dict(self.table.available())  # these free addresses lie in blocks, or in another subnet
+            is_divided = self.pools.all or self.pools.foreign.avoided
             has_space_left = not default or (
-                not self.pools.all and any(self._usage.available_in(cidr) > own[cidr.start] for cidr in default)
+                not is_divided and any(self._usage.available_in(cidr) > own[cidr.start] for cidr in default)
             )
             state: NodeState = "electing" if has_space_left else "no_space"
             return state, obstacle

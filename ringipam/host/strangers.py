@@ -17,6 +17,7 @@ from ringipam.api.host import LookAround
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.host.announcements import Announcements
+from ringipam.host.paths import OtherPaths
 from ringipam.host.upkeep import answer_to, going_on, now_s, running
 from ringipam.kernel.addresses import SPARE, VIRTUAL, AddressTable, NewAddresses, Present, networks
 from ringipam.kernel.links import INSIDE, Link, cut_off, index_of, link_name, links
@@ -87,6 +88,7 @@ class Surroundings:
         self._reported_own: frozenset[int] = frozenset()
         """The addresses that the core knows as this host's own."""
         self._news = Watch()
+        self._paths = OtherPaths(table, self._news.wake)
         self._has_new = False
         """The host has got an address since the core was last told."""
         self._new_addresses = Watch()
@@ -137,7 +139,7 @@ class Surroundings:
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Look around until cancelled. Reports when the core knows of the surroundings."""
-        async with running(self._notice_changes, self._notice_addresses):
+        async with running(self._notice_changes, self._notice_addresses, self._paths.notice_changes):
             await self._look_around(task_status)
 
     async def _notice_changes(self) -> None:
@@ -245,16 +247,23 @@ class Surroundings:
             for present in there
             if present.interface.device in self._ports and not present.tag
         )
-        return LookAround(own, bridged, needs, answers, self._named, self._kept, self._macs, spare, on_ports=on_ports)
+        paths = self._paths.read(self._current_links())
+        return LookAround(
+            own, bridged, needs, answers, self._named, self._kept, self._macs, spare, on_ports=on_ports, paths=paths
+        )
+
+    def _current_links(self) -> Sequence[Link]:
+        if (there := self._table.read()) is not self._links_for:  # a host can have a link for each container
+            self._links = links(self._table.netlink)
+            self._links_for = there
+        return self._links
 
     def _near(self) -> list[tuple[Cidr, Link]]:
         """Return the networks in which this daemon can search, with their interfaces."""
         if not self._announcements.is_able:
             return []
-        if (there := self._table.read()) is not self._links_for:  # a host can have a link for each container
-            self._links = links(self._table.netlink)
-            self._links_for = there
-        found = self._links
+        found = self._current_links()
+        there = self._table.read()
         self._outward = {link.number: link.bridge for link in found if link.kind not in INSIDE and link.is_running}
         self._macs = frozenset(mac for link in found if link.is_ethernet for mac in link.macs)
         cut = cut_off(found)
@@ -284,6 +293,7 @@ class Surroundings:
             self._routes_s = trio.current_time() + ROUTES_S
             self._next_hops = foreign_next_hops(self._table.netlink)
             self._on_link = _on_link(self._table)
+            self._paths.forget()
 
     def _needs(self, there: Iterable[Present]) -> Mapping[int, str]:
         """Return the addresses that this host needs itself."""

@@ -88,7 +88,7 @@ ELSEWHERE = {4: parse_address("203.0.113.254"), 6: parse_address("2001:db8:ffff:
 
 HEAD = struct.Struct("=BBBBBBBBI")
 """struct rtmsg: family, two prefix lengths, TOS, table, protocol, scope, type, flags."""
-TABLE_AT, PROTOCOL_AT = 4, 5
+TABLE_AT, PROTOCOL_AT, TYPE_AT = 4, 5, 7
 HOP = struct.Struct("=HBBi")
 """struct rtnexthop: length with its attributes, flags, weight, device."""
 
@@ -130,21 +130,30 @@ class Way(NamedTuple):
 
 def routes(netlink: Netlink, protocol: int = PROTOCOL, families: Iterable[int] = FAMILIES) -> list[Route]:
     """Return the routes with this protocol number; 0 stands for all."""
-    return list(map(_read, _listed(netlink, protocol, families)))
+    return list(map(read_route, _listed(netlink, protocol, families)))
 
 
 def each_route(netlink: Netlink) -> Iterator[Route]:
     """Ask for our routes at once, and read one after the other."""
-    return map(_read, _listed(netlink, PROTOCOL))
+    return map(read_route, _listed(netlink, PROTOCOL))
 
 
 def foreign_routes(netlink: Netlink) -> list[Route]:
     """Return the routes of other programs."""
-    return [_read(entry) for entry in _listed(netlink, 0) if entry[PROTOCOL_AT] != PROTOCOL]
+    return [read_route(entry) for entry in _listed(netlink, 0) if entry[PROTOCOL_AT] != PROTOCOL]
 
 
-def _listed(netlink: Netlink, protocol: int, families: Iterable[int] = FAMILIES) -> list[bytes]:
-    requests = (HEAD.pack(family, 0, 0, 0, MAIN, protocol, 0, 0, 0) for family in families)
+def unicast_routes(netlink: Netlink) -> list[Route]:
+    """Return the routes by which other programs reach something, of all tables. Some VPNs have a table of their own."""
+    return [read_route(entry) for entry in _listed(netlink, 0, table=0) if is_foreign_unicast(entry)]
+
+
+def is_foreign_unicast(entry: bytes) -> bool:
+    return entry[PROTOCOL_AT] != PROTOCOL and entry[TYPE_AT] == UNICAST
+
+
+def _listed(netlink: Netlink, protocol: int, families: Iterable[int] = FAMILIES, table: int = MAIN) -> list[bytes]:
+    requests = (HEAD.pack(family, 0, 0, 0, table, protocol, 0, 0, 0) for family in families)
     return [entry for request in requests for entry in netlink.ask(GET_ROUTE, request, DUMP)]
 
 
@@ -191,7 +200,7 @@ class NetworkChanges(Changes):
                 elif not port or HEADER.unpack_from(data)[4] != port:
                     has_any = True
                     if entry[TABLE_AT] == MAIN:
-                        found.routes.append((kind == NEW_ROUTE, _read(entry)))
+                        found.routes.append((kind == NEW_ROUTE, read_route(entry)))
         return found if has_any else None
 
 
@@ -210,14 +219,14 @@ class RouteChanges(Changes):
         if (received := self._receive()) is None:
             return None
         return [
-            (kind == NEW_ROUTE, _read(entry))
+            (kind == NEW_ROUTE, read_route(entry))
             for data in received
             for kind, _, entry in messages(data)
             if entry[TABLE_AT] == MAIN
         ]
 
 
-def _read(entry: bytes) -> Route:
+def read_route(entry: bytes) -> Route:
     family, length, _, _, _, owner, _, kind, _ = HEAD.unpack_from(entry)
     attributes = read_attributes(entry, HEAD.size)
     if DESTINATION in attributes:
@@ -339,7 +348,7 @@ def forwarding_route(netlink: Netlink, source: int, device: int, target: int) ->
     with ignoring(*REFUSED, errno.ENETUNREACH, errno.EXDEV):  # the last is from `rp_filter`
         for entry in netlink.ask(GET_ROUTE, head + packet):
             if HEAD.unpack_from(entry)[7] in (UNICAST, LOCAL):
-                return number_in(read_attributes(entry, HEAD.size), TABLE), _read(entry)
+                return number_in(read_attributes(entry, HEAD.size), TABLE), read_route(entry)
     return None
 
 

@@ -210,6 +210,12 @@ TICKETS = parse_cidr("fd72:6970::/32")
 """Routes to single addresses in here are the tickets of addresses that are unique by routes (docs/edge.md)."""
 
 
+def parse_prefix(text: str) -> Cidr:
+    """Parse a CIDR, or a single address. Raises RequestError."""
+    (prefix,) = prefixes_of(parse_span(text, None))
+    return prefix
+
+
 def prefixes_of(span: Range) -> list[Cidr]:
     """Return the fewest CIDRs that cover exactly a range of one family."""
     found = []

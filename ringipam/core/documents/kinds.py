@@ -113,6 +113,10 @@ CLOSED = Kind("range/", STATES.get, STAY, has_receipts=True)
 ADDED = Kind("added/", read_added, STAY)
 """The order of an added range. Release 0.6 wrote none, and an attempt that has failed leaves its document too."""
 ROUTERS = Kind("router/", str, STAY)
+EXCLUDED = Kind("excluded/", str, STAY)
+COVERED = Kind("covered/", str, STAY)
+USED = Kind("used/", str, STAY)
+"""These three are about foreign prefixes (core/unleased/prefix_reports.py)."""
 ACCEPTED = Kind("accepted/", str, STAY)
 """The answer for an address that an operator has accepted."""
 MACHINES = Kind("machine/", read_machine, STAY, are_many=True, by_operators=True, concerns_groups=False)

@@ -4,6 +4,7 @@ The documents are stored, so a list is known while its host is down. But each ch
 nothing that changes with each container belongs here.
 """
 
+from collections.abc import Iterable
 from textwrap import wrap
 from typing import override
 
@@ -29,20 +30,33 @@ class Tell(Request[None], frozen=True):
 
 
 class Telling(Part):
+    def __init__(self, state: State) -> None:
+        super().__init__(state)
+        self._state = state
+
     @override
     def verbs(self) -> Verbs:
         return {Tell: self._tell}
 
     def _tell(self, request: int, verb: Tell) -> None:
-        if not self.possession.cluster or self.history.fenced or self.members.gone(self.me):
+        if not may_tell(self._state):
             raise NotReadyError("this host is no working member of a ring, so it tells the others nothing")
-        own = f"{verb.kind}/{self.me}/"
-        lists = self.shared.of(TOLD)
-        pages = wrap(" ".join(verb.words), DOCUMENT_LENGTH_MAX, break_on_hyphens=False)
-        wanted = {page: "" for page in lists if page.startswith(own)}
-        wanted |= {f"{own}{number}": text for number, text in enumerate(pages)}
-        lists.update(wanted)
+        tell(self._state, verb.kind, verb.words)
         self.effects.reply(request, None)
+
+
+def may_tell(state: State) -> bool:
+    return bool(state.possession.cluster) and not (state.history.fenced or state.members.gone(state.me))
+
+
+def tell(state: State, kind: str, words: Iterable[str]) -> None:
+    """Replace this host's list of a kind. Raises RequestError if there are too many documents."""
+    own = f"{kind}/{state.me}/"
+    lists = state.shared.of(TOLD)
+    pages = wrap(" ".join(words), DOCUMENT_LENGTH_MAX, break_on_hyphens=False)
+    wanted = {page: "" for page in lists if page.startswith(own)}
+    wanted |= {f"{own}{number}": text for number, text in enumerate(pages)}
+    lists.update(wanted)
 
 
 def told(state: State, kind: str) -> dict[str, list[str]]:

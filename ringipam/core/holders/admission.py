@@ -118,7 +118,7 @@ class Admission(Part):
 
     def is_free_block(self, span: Range) -> bool:
         """Whether a block that a request names is free here."""
-        return self.possession.possesses(*span) and not (self.holders.held(*span) or self.pools.unavailable(span))
+        return self.possession.possesses(*span) and not (self.holders.held(*span) or self.pools.closes_part_of(span))
 
     def may_begin_block(self, span: Range) -> bool:
         """Whether a free block may be leased now. If it must wait, its strict rests are extended to the longest."""

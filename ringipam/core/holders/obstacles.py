@@ -123,7 +123,8 @@ class Obstacles:
 
     def why_full(self, wanted: Sequence[Range], owners: list[Owner]) -> str:
         """Why no address is free. The owners come last, as CNI cuts a long message."""
-        return "; ".join(filter(None, (of_earlier_boot(self._state, wanted), owners_text(owners))))
+        foreign = self._state.pools.foreign.explain(wanted)
+        return "; ".join(filter(None, (foreign, of_earlier_boot(self._state, wanted), owners_text(owners))))
 
     def _own_refusal(self, wanted: Range) -> Denial | str:
         possession = self._state.possession
@@ -150,7 +151,8 @@ class Obstacles:
             return refusal
         member = self._state.members.get(peer)
         free = member.free_in(within) if member is not None else 0
-        if free and member is not None and self._state.pools.all and within is not None:
+        pools = self._state.pools
+        if free and member is not None and (pools.all or pools.foreign.avoided) and within is not None:
             free = sum(area.free for area in member.usage if area.cidr == within)  # the rest belongs to pools
         return None if free else Denial.NO_SPACE
 

@@ -123,7 +123,8 @@ class AddressTable:
         """The addresses of a range that this host does not issue, even if it possesses them."""
         whole = cidr.range
         unused = tuple(self._unleased.without([whole]))
-        return _withheld(whole, tuple(self._ranges.reserved[cidr]), self._planned.pools.never_issued, unused)
+        pools = self._planned.pools
+        return _withheld(whole, tuple(self._ranges.reserved[cidr]), pools.never_issued + pools.foreign.excluded, unused)
 
     # ── who gets what is free ────────────────────────────────────────────────────────────────────
 

@@ -28,6 +28,7 @@ from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.unleased.gateways import Heard
+from ringipam.core.unleased.prefixes import by_prefix, describe
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
 from ringipam.model.address import Range, address_text
@@ -297,6 +298,12 @@ class Explaining(Part):
         need = self.unleased.needed.get(address) or self.pools.kept.get(address)
         if need:
             return f"it is kept for {need}: {claimable}"
+        whole = pool.subnet if pool else self.ranges.of(address)
+        closing = self.pools.foreign.closing(whole.range) if whole else []
+        if reports := [report for report in closing if address in report.prefix.range]:
+            prefix = reports[-1].prefix
+            why = describe(by_prefix(reports)[prefix])
+            return f"{prefix} is {why}: only a request for that subnet, or a claim, gets it"
         if pool is not None and not pool.admits(self.members.tags(owner)):
             return f"only hosts with the tag {' or '.join(pool.hosts)} issue it, and one of them will get it"
         if rests:

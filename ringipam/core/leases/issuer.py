@@ -7,7 +7,7 @@ The issuer does not check that an address is free. So call it only in the step t
 part of that step's record (safety.md S19), and the answer waits until the record is on disk.
 """
 
-from ringipam.api.leases import ClaimAddress, Leased
+from ringipam.api.leases import AllocateBlock, ClaimAddress, Leased
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.leases.finding.common import class_of
 from ringipam.core.leases.finding.item import Found, Vacancy
@@ -15,6 +15,7 @@ from ringipam.core.leases.finding.sources import SingleRequest
 from ringipam.core.ownership.demand import Demand
 from ringipam.core.part import Part
 from ringipam.core.state import State
+from ringipam.core.unleased.prefix_reports import PrefixReports
 from ringipam.model.address import to_address
 from ringipam.model.lease import (
     ANONYMOUS,
@@ -27,6 +28,7 @@ from ringipam.model.lease import (
     MAC_LABEL,
     STATIC,
     USED_BY,
+    VIA,
     WITHHELD,
     Lease,
     fitted,
@@ -39,10 +41,11 @@ OURS_ONLY = (MAC_LABEL, WITHHELD, FIRST_MAC, LAST_USE, ENDING)
 
 
 class Issuer(Part):
-    def __init__(self, state: State, demand: Demand, lasting: Lasting) -> None:
+    def __init__(self, state: State, demand: Demand, lasting: Lasting, prefixes: PrefixReports) -> None:
         super().__init__(state)
         self._demand = demand
         self._lasting = lasting
+        self._prefixes = prefixes
 
     def store(self, verb: SingleRequest, found: Found, *, alone: bool = True) -> Leased:
         """Return the answer for an item. `alone` is False for the items of `AllocateAll`."""
@@ -85,6 +88,8 @@ class Issuer(Part):
             self.table.begin(lease)
         if issuable is not None:
             self._demand.note_use(issuable)
+        if labels.get(VIA) == "cni" and not (isinstance(verb, AllocateBlock) or verb.is_implied):
+            self._prefixes.note_subnet(subnet)
         return Leased(lease, new=True)
 
     def save_labels(self, leased: Leased) -> Leased:

@@ -68,7 +68,7 @@ class Areas:
 
     def _forget_changed(self) -> None:
         pools = self._pools.all
-        if self._frame != (frame := (self._ranges.reserved, dict(self._pools.closed))):
+        if self._frame != (frame := (self._ranges.reserved, dict(self._pools.closed), self._pools.foreign)):
             self._frame = frame
             self._of_pools = {}
             self._issuable = {}
@@ -97,8 +97,15 @@ class Areas:
     def _area(self, pool: str, cidr: Cidr, whole: list[Range], holes: list[Range]) -> Area:
         state = next((state for closed, state in self._pools.closed.items() if cidr.start in closed.range), None)
         is_closed = state == RETIRED or cidr in self._pools.closed
-        issuable = [] if is_closed else difference(whole, [*holes, *self._ranges.excluded.within(*cidr.range)])
+        issuable = [] if is_closed else difference(whole, [*holes, *self._foreign(cidr)])
         return Area(pool, cidr, tuple(issuable), tuple(difference(whole, issuable)), state)
+
+    def _foreign(self, cidr: Cidr) -> list[Range]:
+        """The foreign prefixes in an area. A LAN counts as usable if this host's `--subnet` lies in it."""
+        foreign = self._pools.foreign
+        subnets = [source.subnet.range for source in self._ranges.default if cidr.range.covers(source.subnet.range)]
+        of_others = (span for span in foreign.of_others(cidr.range) if not any(map(span.covers, subnets)))
+        return [*of_others, *foreign.excluded]
 
 
 def cut_down(room: int, *counts: int) -> list[int]:

@@ -42,7 +42,7 @@ class Defaults(Part):
     def _show(self, request: int, verb: ShowPreferred) -> None:
         is_settled = self.knows_documents() or len(self.ranges.all) < 2 or self.effects.now >= self._settled_ms
         closed = self.pools.closed
-        ranges = tuple(cidr for cidr in self.ranges.preferred if cidr not in closed)
+        ranges = tuple(cidr for cidr in self.ranges.preferred if cidr not in closed and cidr not in self.ranges.lans)
         answer = Preferred(self.subnets(), ranges or self.ranges.preferred, is_settled, tuple(closed), self.ranges.all)
         self.effects.reply(request, answer)
 

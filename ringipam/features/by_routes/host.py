@@ -69,9 +69,11 @@ NO_RIGHT = "this daemon may not change routes, so it has no addresses that are u
 async def open_host(host: Host) -> AsyncIterator[None]:
     holdings = Holdings(host.asker, BOOT_ID.read_text().partition("-")[0], is_able=may_change_routes())
     node = host.node
-    host.asker = ByRoutesAsker(
-        host.asker, holdings, partial(node.may_have_pool, "routes"), lambda: node.config.excluded
-    )
+
+    def excluded() -> Sequence[Range]:
+        return node.read(lambda peer: peer.state.pools.foreign.excluded) or node.config.excluded
+
+    host.asker = ByRoutesAsker(host.asker, holdings, partial(node.may_have_pool, "routes"), excluded)
     holdings.on_unexplained = host.surroundings.keep
     holdings.recoveries = lambda: host.node.recoveries
     holdings.is_alone = host.presence.is_alone

@@ -63,7 +63,7 @@ class Ground(Part):
 
     def _withheld(self) -> list[list[str]]:
         used = difference([ALL_ADDRESSES], self.unleased.without([ALL_ADDRESSES]))
-        spans = (*self.ranges.excluded, *self.possession.in_conflict, *used)
+        spans = (*self.pools.foreign.excluded, *self.possession.in_conflict, *used)
         return [[address_text(start), address_text(end - 1)] for start, end in spans]
 
     def _keep(self, request: int, verb: Keep) -> None:

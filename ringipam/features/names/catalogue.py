@@ -54,7 +54,7 @@ class Catalogue:
         pool = self._state.pools.all.get(name_set.pool_in(self._state.pools.all))
         if pool is None or (span := pool.subnet.issuable.intersect(name_set.issuable)) is None:
             return []
-        return difference([span], merged((*pool.excluded, *self._state.settings.excluded)))
+        return difference([span], merged((*pool.excluded, *self._state.pools.foreign.excluded)))
 
     def report(self, name_set: NameSet) -> NameSetReport:
         pool = name_set.pool_in(self._state.pools.all)

@@ -99,7 +99,8 @@ class Choosing(Part):
         taken = Intervals()
         for span in (
             *(closed.range for closed in self.pools.closed),
-            *self.ranges.excluded,
+            *(report.prefix.range for report in self.pools.foreign.avoided),
+            *(lan.range for lan in self.ranges.lans),
             *self._names.spans.values(),
         ):
             taken.add(*span)

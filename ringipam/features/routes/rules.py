@@ -5,8 +5,7 @@ from typing import override
 
 from msgspec.structs import replace
 
-from ringipam.core.conflicts.disputes import Disputes
-from ringipam.core.documents.kinds import ADDED, NETWORKS, ROUTED, TUNNELS
+from ringipam.core.documents.kinds import ADDED, NETWORKS, ROUTED, TOLD, TUNNELS
 from ringipam.core.durable import Stored
 from ringipam.core.part import Part, Verbs
 from ringipam.core.peer import Peer
@@ -15,16 +14,17 @@ from ringipam.core.ring.intervals import difference, merged, to_ranges
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.unleased.address_reports import OWN
-from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.core.wire.members import Member, Standing
+from ringipam.features.routes.lans import Lans
 from ringipam.features.routes.prefixes import Stretch
 from ringipam.features.routes.requests import FindRoutes, FoundRoutes, PrefixOwner, TunnelHost, WantedTunnels
+from ringipam.features.routes.strays import Strays
 from ringipam.features.routes.successors import OF_SUCCESSORS, Successors
 from ringipam.features.routes.switch import SWITCH, TunnelSwitch, is_withholding, state_of, tunnel_of
 from ringipam.features.routes.unused import UnusedRanges
 from ringipam.features.routes.view import View, parts_within
 from ringipam.model.address import Cidr, Range, prefixes_of
-from ringipam.model.lease import BLOCK, CONTAINER, GROUP, is_gateway_id
+from ringipam.model.lease import GROUP
 
 FOLLOWED = TUNNELS.prefix, ADDED.prefix, ROUTED.prefix, NETWORKS.prefix, *OF_SUCCESSORS
 """The documents on which the answer depends, beside the pools and groups."""
@@ -32,7 +32,8 @@ FOLLOWED = TUNNELS.prefix, ADDED.prefix, ROUTED.prefix, NETWORKS.prefix, *OF_SUC
 
 def add_parts(peer: Peer, stored: Stored) -> None:
     unused = UnusedRanges(peer.state)
-    NextHops(peer.state, peer.disputes, unused)
+    lans = Lans(peer.state)
+    NextHops(peer.state, Strays(peer.state, peer.disputes, lans), lans, unused)
     TunnelSwitch(peer)
 
 
@@ -40,7 +41,8 @@ def route_inputs(peer: Peer) -> object:
     """Return something that changes when the answer to `FindRoutes` may. The node calls this after most steps."""
     state, shared = peer.state, peer.shared
     planned = peer.planned
-    leases_matter = state.settings.excluded or planned.pools.all or planned.group_at or planned.pools.retired
+    foreign = planned.pools.foreign
+    leases_matter = foreign.of_devices or planned.pools.all or planned.group_at or planned.pools.retired
     has_unused_range = any(whole not in shared.of(ROUTED) for whole in state.ranges.later)
     return (
         state.possession.ring_changes,
@@ -50,6 +52,8 @@ def route_inputs(peer: Peer) -> object:
         state.unleased.reports.needs_changes,
         shared.changes(FOLLOWED),
         shared.compared,
+        foreign,
+        bool(foreign) and shared.changes((TOLD.prefix,)),
         state.unleased.own,
         peer.disputes.strays,
         state.register.moves,
@@ -58,9 +62,10 @@ def route_inputs(peer: Peer) -> object:
 
 
 class NextHops(Part):
-    def __init__(self, state: State, disputes: Disputes, unused: UnusedRanges) -> None:
+    def __init__(self, state: State, strays: Strays, lans: Lans, unused: UnusedRanges) -> None:
         super().__init__(state)
-        self._disputes = disputes
+        self._strays = strays
+        self._lans = lans
         self._unused = unused
         self._networks = CurrentNetworks()
         self._successors = Successors(state)
@@ -77,20 +82,16 @@ class NextHops(Part):
         """The prefixes that have changed since the answer with this number."""
         self._foreign: frozenset[int] = frozenset()
         """Addresses of hosts, and of those that this host talks to outside the cluster."""
-        self._shared_networks: tuple[Cidr, ...] = ()
-        self._claimed: list[Range] = []
-        self._claimed_for: object = None
-        """What `_claimed` was computed from."""
 
     @override
     def verbs(self) -> Verbs:
         return {FindRoutes: self._find}
 
     def _find(self, request: int, verb: FindRoutes) -> None:
-        self._shared_networks = verb.near
+        self._lans.shared_networks = verb.near
         self._unused.note_leases()
         if verb.next_hops is not None:
-            self._publish(verb.next_hops)
+            self._strays.publish(verb.next_hops)
             self.unleased.talked_to = verb.foreign
         members = {member.peer: member for member in self.members.present()}
         at = (
@@ -100,7 +101,9 @@ class NextHops(Part):
             [peer for peer in members if not self.members.reachable(peer)],
             self.shared.changes(OF_SUCCESSORS),
             self.ranges.all,
-            list(self.ranges.excluded),
+            self.shared.is_unread,
+            self.pools.foreign,
+            yielded := self._yielded(),
             self.pools.all,
             self._tunnels(members),
             self._networks(self.shared),
@@ -118,7 +121,7 @@ class NextHops(Part):
         if at != self._frame_for:
             self._foreign = verb.foreign | own_addresses
             members = {member.peer: member for member in self.members.all()}  # a departed peer may still own ranges
-            frame = self._new_frame(members, own_addresses)
+            frame = self._new_frame(members, own_addresses, yielded)
             self._frame_for = at
             if frame != self._frame:
                 self._frame, self._whole = frame, None
@@ -150,57 +153,11 @@ class NextHops(Part):
         others = tuple(PrefixOwner(prefix, name, hops, peer) for owned, name, hops, peer in hosts for prefix in owned)
         return replace(self._frame, own=own, others=others, gone=gone)
 
-    def _publish(self, hops: tuple[int, ...]) -> None:
-        """Tell all hosts where to send packets for this host's containers, also for those at addresses of others."""
-        excluded = self._leased_and_excluded()
-        # A user or machine of another ring is not behind this host, which only keeps its lease.
-        kept = {lease.span for lease in self.leases.lasting.values()}
-        carried = (piece for piece in self._disputes.strays if piece not in kept)
-        strays = tuple(Range(*span) for span in merged(sorted((*carried, *excluded))))[:STRAYS_MAX]
-        if (hops, strays) != (self.members.me.next_hops, self.members.me.strays):
-            self.members.spread((), (self.members.publish(next_hops=hops, strays=strays),), self.me)
-
-    def _leased_and_excluded(self) -> list[Range]:
-        """Return the addresses of holders here that are excluded, retired or among devices. Others have no route."""
-        excluded = list(self.ranges.excluded)
-        devices = self._of_devices()
-        retired = self.pools.retired
-        newest = self.leases.by_number.keys()[-1:]
-        at = excluded, self.pools.all, retired, self._shared_networks, len(self.leases), newest
-        if at != self._claimed_for:
-            leased = self.leases.addresses() if excluded else ()
-            single = {address for address in leased if address in self.ranges.excluded}
-            earlier = [lease for span in devices for lease in self.holders.leases_within(*span)]
-            single.update(lease.at for lease in earlier if lease.class_ == CONTAINER)
-            single.update(lease.at for span in retired for lease in self.holders.leases_within(*span))
-            claimed = (lease for span in self._kept_clear() for lease in self.holders.leases_within(*span))
-            single.update(lease.at for lease in claimed if not is_gateway_id(lease.id))
-            blocks = (lease.span for lease in earlier if lease.class_ == BLOCK)  # their containers may have no leases
-            self._claimed = [*to_ranges(sorted(single)), *blocks]
-            self._claimed_for = at
-        return self._claimed
-
-    def _of_devices(self) -> list[Range]:
-        """The pools of devices, in which only containers get routes."""
-        pools = self.pools.special.values()
-        return self._routed(pool.subnet.range for pool in pools if not (pool.managed or pool.announce))
-
-    def _kept_clear(self) -> list[Range]:
-        """The `exclude` of the pools that get routes. Other things than containers may have these addresses."""
-        pools = (pool for pool in self.pools.special.values() if pool.managed and not pool.announce)
-        return self._routed(span for pool in pools for span in pool.excluded[: len(pool.exclude)])
-
-    def _routed(self, spans: Iterable[Range]) -> list[Range]:
-        """Leave out what lies in a network of the hosts that a range covers. Containers are on the wire there."""
-        networks = [network.range for network in self._shared_networks]
-        covered = [network for network in networks if any(whole.range.covers(network) for whole in self.ranges.all)]
-        return [span for span in spans if not any(network.covers(span) for network in covered)]
-
     def _of_groups(self) -> list[Range]:
         """The virtual addresses in the hosts' network. Until a group has the lease, a container may have one."""
         leases = (self.register.at(address) for address in self.planned.group_at)
         addresses = sorted(lease.at for lease in leases if lease and lease.class_ == GROUP)
-        return self._on_link(to_ranges(addresses))
+        return self._lans.on_link(to_ranges(addresses))
 
     def _groups_elsewhere(self) -> dict[int, str]:
         """Leased virtual address → the other host that has its group.
@@ -218,22 +175,30 @@ class NextHops(Part):
         leases = ((self.register.at(at), hosts.get(name)) for at, name in self.planned.group_at.items())
         return {lease.at: host for lease, host in leases if host and lease and lease.class_ == GROUP}
 
-    def _on_link(self, spans: Iterable[Range]) -> list[Range]:
-        """Groups and devices in a network of the hosts are not behind the owners of their addresses."""
-        networks = [network.range for network in self._shared_networks]
-        partly = [network for network in networks if not any(whole.range.covers(network) for whole in self.ranges.all)]
-        return [span for span in spans if any(network.covers(span) for network in partly)]
+    def _yielded(self) -> list[Range]:
+        """The parts of foreign prefixes whose owners have told of all their containers there (strays.py)."""
+        return [
+            Range(start, end)
+            for prefix in self.pools.foreign.of_devices
+            for start, end, claim in self.possession.ring.segments(*prefix.range)
+            if prefix in self._strays.yielded_by(self._successors.host_of(claim.owner))
+        ]
 
-    def _new_frame(self, members: Mapping[str, Member], own_addresses: Iterable[int]) -> FoundRoutes:
-        """Work out all that does not follow from the ring."""
+    def _new_frame(
+        self, members: Mapping[str, Member], own_addresses: Iterable[int], yielded: Sequence[Range]
+    ) -> FoundRoutes:
+        """Work out all that does not follow from the ring. A newcomer first reads which prefixes are foreign."""
         is_in_ring = self.possession.cluster and not self.members.gone(self.me)
         host_of = self._successors.host_of
         hosts = {address: host_of(peer) for address, peer in self.register.moved.items()}
         moved = {address: host for address, host in hosts.items() if host and not self.members.gone(host)}
-        ranges = self.ranges.all if is_in_ring else ()
+        ranges = self.ranges.all if is_in_ring and not self.shared.is_unread else ()
         exceptions = {whole: self._exceptions(whole, members, moved) for whole in ranges}
         unrouted = [span for whole, stretches in exceptions.items() for span in self._unrouted(whole, stretches)]
-        self._view.reframe(exceptions, host_of)
+        unrouted += self._of_devices_only(yielded, exceptions.values())
+        never_routed = self.pools.foreign.never_routed
+        routes = {whole: _leaving_out(whole, found, yielded, never_routed) for whole, found in exceptions.items()}
+        self._view.reframe(routes, host_of)
         tunnels = self._tunnels(members)
         others = [members[peer] for peer in self.members.others()]
         return FoundRoutes(
@@ -241,7 +206,7 @@ class NextHops(Part):
             peers=tuple(member.address for member in others),
             follow_groups=bool(self.planned.group_at),
             retired=tuple(whole for whole in self.ranges.all if whole.range in self.pools.retired),
-            unrouted=tuple(prefix for span in unrouted for prefix in prefixes_of(span)),
+            unrouted=tuple(prefix for span in merged(unrouted) for prefix in prefixes_of(span)),
             own_addresses=tuple(sorted(own_addresses)),
             silent=frozenset(self.members.others()).difference(self.members.in_reach()),
             tunnels=tunnels._replace(places=self._places(unrouted)) if tunnels.switch else tunnels,
@@ -269,7 +234,11 @@ class NextHops(Part):
             return ()
         pools = {pool.subnet for cidr in self.ranges.all for pool in self.pools.at(cidr.start)}
         ranges = (cidr for cidr in self.ranges.preferred if cidr not in self.pools.closed and cidr not in pools)
-        pieces = ((cidr, difference([cidr.issuable], unrouted)) for cidr in ranges)
+        foreign = self.pools.foreign
+        pieces = (
+            (cidr, difference([cidr.issuable], [*unrouted, *foreign.never_routed, *foreign.of_others(cidr.range)]))
+            for cidr in ranges
+        )
         return tuple((cidr, piece) for cidr, found in pieces for piece in sorted(found, key=lambda piece: -piece.size))
 
     def _unrouted(self, whole: Cidr, exceptions: list[Stretch]) -> list[Range]:
@@ -277,10 +246,17 @@ class NextHops(Part):
 
         Devices are no containers, even if a route leads to them.
         """
-        devices = parts_within(whole, (*self._of_devices(), *self._kept_clear()))
+        devices = parts_within(whole, (*self._lans.of_devices(), *self._lans.kept_clear()))
         groups = [(at, at + 1) for at in self.planned.group_at]
         closed = [*difference(devices, groups), *(at[:2] for at in exceptions if not at.hop)]
         return difference(closed, [at[:2] for at in exceptions if at.hop])
+
+    def _of_devices_only(self, yielded: Sequence[Range], exceptions: Iterable[list[Stretch]]) -> list[Range]:
+        """Return the yielded addresses that no container has. A pool for containers stays filtered all the same."""
+        pools = (self.pools.all[name] for span in yielded for name in self.pools.within(span))
+        planned = [pool.subnet.range for pool in pools if pool.managed and not pool.announce]
+        strays = [at[:2] for stretches in exceptions for at in stretches if at.hop]
+        return difference(merged(yielded), [*planned, *strays])
 
     def _exceptions(self, whole: Cidr, members: Mapping[str, Member], moved: Mapping[int, str]) -> list[Stretch]:
         """Return the addresses of a range that are not behind their owner.
@@ -300,9 +276,9 @@ class NextHops(Part):
                 known += [(lease.at, lease.at + 1) for piece in within for lease in self.holders.leases_within(*piece)]
             strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
         local = [pool.subnet.range for pool in self.pools.special.values() if pool.announce]
-        local += [network.range for network in self._shared_networks if whole.range.covers(network.range)]
-        local += [*self._of_groups(), *self._on_link(self._of_devices()), *self.pools.retired]
-        local += difference(self._of_devices(), [(at, at + 1) for at in self.planned.group_at])
+        local += [network.range for network in self._lans.shared_networks if whole.range.covers(network.range)]
+        local += [*self._of_groups(), *self._lans.on_link(self._lans.of_devices()), *self.pools.retired]
+        local += difference(self._lans.of_devices(), [(at, at + 1) for at in self.planned.group_at])
         local += [unused.range for unused in self._unused.all()]
         foreign = to_ranges(sorted(address for address in self._foreign if address in whole.range))
         around = (*self.ranges.excluded.within(*whole.range), *parts_within(whole, local), *foreign)
@@ -312,6 +288,16 @@ class NextHops(Part):
         groups = self._groups_elsewhere()
         routed = difference([(at, at + 1) for at in groups if at in whole.range], [at[:2] for at in strays])
         return strays + [Stretch(at, at + 1, groups[at]) for piece in routed for at in range(*piece)]
+
+
+def _leaving_out(
+    whole: Cidr, exceptions: Sequence[Stretch], yielded: Iterable[Range], never_routed: Iterable[Range]
+) -> list[Stretch]:
+    """Add the foreign prefixes to the exceptions of a range. Strays keep their routes, but not where `never_routed`."""
+    closed = parts_within(whole, never_routed)
+    kept = [Stretch(*piece, at.hop) for at in exceptions for piece in difference([at[:2]], closed)]
+    unrouted = difference(merged([*parts_within(whole, yielded), *closed]), [at[:2] for at in kept])
+    return [*kept, *(Stretch(*piece, "") for piece in unrouted)]
 
 
 def _forwards(member: Member) -> bool:

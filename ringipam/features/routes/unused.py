@@ -1,7 +1,8 @@
 """Keeps an added range without routes until something behind a host has an address there.
 
 The range may be a network of devices behind a router, which an import or a pool is about to record. Routes would cut
-the hosts off from it meanwhile. The first host with such a lease writes the document `routed/CIDR`, which stays.
+the hosts off from it meanwhile. The first host with a container or a block there writes the document
+`routed/CIDR`, which stays. A claim may record a device, so it starts no routes. `range use` does.
 """
 
 from collections.abc import Iterable
@@ -14,6 +15,7 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError
+from ringipam.features.routes.strays import is_of_containers
 from ringipam.model.address import Cidr
 
 CHECK_MS = 5_000
@@ -40,10 +42,11 @@ class UnusedRanges(Part):
         return self._unannounced(self.ranges.later)
 
     def note_leases(self) -> None:
-        """Tell all hosts of the ranges that are in use here. Devices and containers on a LAN need no routes."""
+        """Tell all hosts of the ranges that are in use here. Claims, and containers on a LAN, need no routes."""
         for whole in self._unannounced(self.pools.added):
             lans = [pool.subnet.range for pool in self.pools.special.values() if pool.announce or not pool.managed]
-            if any(self.holders.leases_within(*span) for span in difference([whole.range], lans)):
+            routed = difference([whole.range], [*lans, *self.pools.foreign.never_routed])
+            if any(is_of_containers(lease) for span in routed for lease in self.holders.leases_within(*span)):
                 with suppress(RequestError):  # there are too many documents
                     self.shared.of(ROUTED).set(whole, "1")
 

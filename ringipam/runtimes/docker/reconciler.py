@@ -132,7 +132,8 @@ class Reconciler:
         networks = Counter(subnet for network in self._ours(snapshot) for subnet in network.gateways)
         if not self._has_compared:  # later, the driver hears of each network
             self._has_compared = True
-            self._driver.subnets.add(networks)
+            for subnet in networks:
+                await self._driver.note_subnet(subnet)
         self._driver.named.update(subnet for subnet, count in networks.items() if count > 1)  # from before the start
         if self._driver.parents is not None:
             await self._driver.parents.refresh()

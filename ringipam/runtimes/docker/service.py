@@ -82,9 +82,8 @@ async def open_docker(
         server = Server()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.serve, [Endpoint(listener, Plugin(driver).handle)])
-            nursery.start_soon(driver.subnets.watch)
             if config.docker_api != NONE:
                 nursery.start_soon(reconciler.run)
-            yield lambda: [*reconciler.notices(), *driver.subnets.notices()]
+            yield reconciler.notices
             await server.drain(DRAIN_S)
             nursery.cancel_scope.cancel()

@@ -56,8 +56,10 @@ class BlockFinder(BaseFinder):
             return Wait.HOST
         if self.pools.closed and claimed_by(verb) is None:
             self._chooser.leave_out_closed(sources)
-        self._chooser.check_open(sources.current)
-        if (exactly := claimed_by(verb)) is not None:
+        exactly = claimed_by(verb)
+        if exactly is None or self.pools.closes_part_of(exactly):
+            self._chooser.check_open(sources.current)
+        if exactly is not None:
             self.holders.check_not_of_another(*exactly)
         if (found := self._free_block(item, verb)) is not None:
             return found if self._rules.may_begin_block(found.subnet.range) else self._await_admission(item)
@@ -87,12 +89,17 @@ class BlockFinder(BaseFinder):
         subnet, is_named = self.settings.subnet, claimed_by(verb) is not None
         return [subnet.range] if subnet is not None and subnet.size <= size and not is_named else []
 
+    def _available(self, verb: AllocateBlock, within: Range) -> list[Range]:
+        """A block that the request names may contain foreign prefixes, as a claim gets any address."""
+        is_claimed = claimed_by(verb) is not None and not self.pools.closes_part_of(within)
+        return [within] if is_claimed else self.pools.available(within)
+
     def _search(self, item: BlockItem, verb: AllocateBlock) -> Found | Wait:
         if item.candidates is None:
             item.candidates = []
             for source in item.sources.current:
                 size = 1 << (source.subnet.bits - verb.prefix_len)
-                for piece in difference(self.pools.available(source.subnet.range), self._spared(verb, size)):
+                for piece in difference(self._available(verb, source.subnet.range), self._spared(verb, size)):
                     item.candidates = [*self._searches.blocks_elsewhere(piece, size), *item.candidates]
         while item.candidates:
             block = item.candidates[-1]
@@ -114,6 +121,9 @@ class BlockFinder(BaseFinder):
         exactly = claimed_by(verb)
         owners = self.possession.ring.owners(*exactly) if exactly is not None else ()
         step = next(filter(None, (about_absent_owner(self, owner) for owner in owners)), "")
+        foreign = self.pools.foreign.explain(source.subnet.range for source in item.sources.current)
+        if foreign and exactly is None:
+            text = f"{text}: {foreign}"
         raise NoSpaceError(f"{text}. {step or WHOLLY_FREE}")
 
     def _asks_for_any(self, item: BlockItem, verb: AllocateBlock) -> bool:

@@ -38,8 +38,13 @@ class BaseFinder(Part):
         return Leased(asked_again(lease, verb), new=False)
 
     def _must_wait(self, class_: str = "") -> bool:
-        """Whether this host cannot issue a new lease of a class yet. Raise an error if it never will."""
-        return not self._rules.may_issue() or (class_ in LASTING and bool(self._lasting.obstacle()))
+        """Whether this host cannot issue a new lease of a class yet. Raise an error if it never will.
+
+        A newcomer first reads which prefixes are foreign (S37).
+        """
+        if not self._rules.may_issue() or self.shared.is_unread:
+            return True
+        return class_ in LASTING and bool(self._lasting.obstacle())
 
 
 def class_of(verb: SingleRequest, lasting: Lasting) -> str:

@@ -137,7 +137,7 @@ class SourceChooser(Part):
 
     def check_open(self, sources: Sequence[Source]) -> None:
         """Raise an error if pools forbid this host to issue any address of these sources, whoever owns it."""
-        if (self.pools.all or self.pools.closed) and not any(map(self.is_open, sources)):
+        if (self.pools.all or self.pools.closed or self.pools.foreign) and not any(map(self.is_open, sources)):
             raise OutOfRangeError(self.pools.refusal(sources[0].subnet))
 
     def is_open(self, source: Source) -> bool:
