@@ -16,7 +16,7 @@ import trio
 
 from ringipam import features
 from ringipam.errors import RequestError
-from ringipam.host import Host, open_network
+from ringipam.host import Host, open_network, routers
 from ringipam.host.journal import WINDOW_S, RecentLines
 from ringipam.host.upkeep import running
 from ringipam.kernel import advertisements
@@ -25,11 +25,12 @@ from ringipam.model.config import Config
 from ringipam.model.docker import NONE
 from ringipam.node.environment import Environment
 from ringipam.node.file_changes import FileChanges
-from ringipam.node.node import Node, open_node
+from ringipam.node.node import open_node
 from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
 from ringipam.node.store.store import Store
 from ringipam.node.watches import Watch
 from ringipam.runtimes.cni.service import open_cni
+from ringipam.runtimes.cni.uplinks import Uplinks
 from ringipam.runtimes.docker.service import list_networks, open_docker, plugin_socket
 from ringipam.runtimes.names import ContainerNames
 from ringipam.runtimes.watch.watcher import open_watcher
@@ -66,7 +67,7 @@ async def open_assembly(
         _open_api(config, host, watcher, cni),
         open_docker(host.asker, config, host.surroundings.search_on, node.files.until_socket) as docker_notices,
     ):
-        node.warning_sources += [watcher.notices, docker_notices, partial(_router_warnings, node)]
+        node.warning_sources += [watcher.notices, docker_notices, partial(_router_warnings, host)]
         async with running(partial(_tell_left_out, journal)):
             yield host
         for step in host.before_stop:
@@ -138,6 +139,7 @@ def _open_cni(host: Host) -> AbstractAsyncContextManager[Sequence[Route]]:
         warn_by=host.warn_by,
         wait_after_reboot=host.node.wait_after_reboot,
         files=host.node.files,
+        uplinks=Uplinks(),
     )
 
 
@@ -177,10 +179,13 @@ async def _reload_credentials(rotated: ReloadedFiles[access.Access], files: File
             await rotated.look(trio.to_thread.run_sync)
 
 
-def _router_warnings(node: Node) -> list[str]:
-    """Warn if containers cost this host its IPv6 default route. Only those with IPv6 switch its forwarding on."""
-    has_ipv6 = any(cidr.family == 6 for cidr in (*node.config.ranges, *node.ranges))
-    return advertisements.warnings() if has_ipv6 else []
+def _router_warnings(host: Host) -> list[str]:
+    """Warn if containers cost this host its router. Only those with IPv6 switch its IPv6 forwarding on."""
+    planned = host.node.read(lambda peer: tuple(peer.planned.pools.routers)) or ()
+    found = routers.warnings(host.table, host.surroundings.next_hops, planned)
+    if any(cidr.family == 6 for cidr in (*host.config.ranges, *host.node.ranges)):
+        found += advertisements.warnings(serves_docker=host.serves_docker)
+    return found
 
 
 async def _tell_left_out(journal: RecentLines) -> None:

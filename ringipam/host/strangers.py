@@ -111,6 +111,11 @@ class Surroundings:
         ]
         return [*self._announcements.warnings(), *deaf, *proxies]
 
+    @property
+    def next_hops(self) -> Mapping[int, int]:
+        """The gateways in the routes of other programs, with their interfaces, as of up to a minute ago."""
+        return self._next_hops
+
     def look_again(self) -> None:
         self._news.wake()
 

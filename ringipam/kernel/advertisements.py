@@ -3,6 +3,10 @@
 Container runtimes switch forwarding on for their first IPv6 container. The kernel then deletes the default routes that
 it has learned from router advertisements, and ignores further ones, unless `accept_ra` of the interface is 2.
 NetworkManager and systemd-networkd read advertisements themselves and set `accept_ra` to 0, so their routes stay.
+
+The rule: the part of ringipam that runs as root before forwarding is switched on sets `accept_ra` to 2, and refuses
+only if it cannot. That is the CNI program, the caller of `connect_guest`, `podman create` or `setup`. Docker calls only
+the daemon, which may not write the setting, and so warns.
 """
 
 import shlex
@@ -10,6 +14,7 @@ import socket
 from contextlib import suppress
 from pathlib import Path
 
+from ringipam.errors import RequestError
 from ringipam.kernel.addresses import PERMANENT, present_addresses
 from ringipam.kernel.links import link_name
 from ringipam.kernel.netlink import Netlink
@@ -23,8 +28,10 @@ SETTINGS = Path("/proc/sys/net/ipv6/conf")
 
 def endangered() -> list[str]:
     """Return the interfaces that lose their IPv6 default route when IPv6 forwarding is switched on."""
-    with suppress(OSError), Netlink() as netlink:  # the kernel may lack IPv6
-        if _value("all", "forwarding") == 0:
+    with suppress(OSError):  # the kernel may lack IPv6
+        if _value("all", "forwarding"):
+            return []
+        with Netlink() as netlink:
             found = routes(netlink, ADVERTISED, [socket.AF_INET6])
             defaults = (route for route in found if route.device and route.destination.prefix_len == 0)
             names = {link_name(netlink, route.device) for route in defaults}
@@ -49,13 +56,33 @@ def deaf() -> list[str]:
     return []
 
 
-def warnings() -> list[str]:
-    """Return the warnings for a host that has containers with IPv6, or is about to."""
-    before = [
+def protect(interface: str) -> None:
+    """Keep the route of an interface until the next reboot. Raises OSError."""
+    (SETTINGS / interface / "accept_ra").write_text("2")
+
+
+def keep_default_routes(*, after_reboot: bool = False) -> None:
+    """Call this before IPv6 forwarding is switched on. Raises RequestError."""
+    for interface in endangered():
+        try:
+            if after_reboot:
+                settings_file(interface).parent.mkdir(exist_ok=True)
+                settings_file(interface).write_text(f"{setting(interface)}=2\n")
+            protect(interface)
+        except OSError:
+            raise RequestError(loss_text(interface)) from None
+
+
+def loss_text(name: str) -> str:
+    return (
         "the first container with IPv6 switches forwarding on, and this host then loses its IPv6 default route on"
         f" {name}: to keep it, run as root `{_remedy(name)}`"
-        for name in endangered()
-    ]
+    )
+
+
+def warnings(*, serves_docker: bool = False) -> list[str]:
+    """Return the warnings for a host that has containers with IPv6, or is about to."""
+    before = [loss_text(name) for name in endangered()] if serves_docker else []
     after = [
         f"this host has no IPv6 default route, as {name} ignores its router while forwarding is on: run as root"
         f" `{_remedy(name)}`"

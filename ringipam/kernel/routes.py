@@ -68,6 +68,7 @@ SENDER, ARRIVAL = 2, 3
 MTU = 2
 """An attribute in `METRICS`."""
 MAIN = 254
+ALL_TABLES = 0
 
 UNICAST = 1
 LOCAL = 2
@@ -145,11 +146,29 @@ def foreign_routes(netlink: Netlink) -> list[Route]:
 
 def unicast_routes(netlink: Netlink) -> list[Route]:
     """Return the routes by which other programs reach something, of all tables. Some VPNs have a table of their own."""
-    return [read_route(entry) for entry in _listed(netlink, 0, table=0) if is_foreign_unicast(entry)]
+    return [read_route(entry) for entry in _listed(netlink, 0, table=ALL_TABLES) if is_foreign_unicast(entry)]
 
 
 def is_foreign_unicast(entry: bytes) -> bool:
     return entry[PROTOCOL_AT] != PROTOCOL and entry[TYPE_AT] == UNICAST
+
+
+def is_next_hop(netlink: Netlink, address: int) -> bool:
+    """Return whether a route of another program leads through an address, in any table and as any of its hops."""
+    packed = pack_address(address)
+    entries = _listed(netlink, 0, table=ALL_TABLES)
+    candidates = (entry for entry in entries if is_foreign_unicast(entry) and packed in entry)
+    return any(address in _gateways(entry) for entry in candidates)
+
+
+def _gateways(entry: bytes) -> Iterator[int | None]:
+    attributes = read_attributes(entry, HEAD.size)
+    yield _gateway(attributes)
+    hops = attributes.get(HOPS, b"")
+    while hops:
+        size = HOP.unpack_from(hops)[0]
+        yield _gateway(read_attributes(hops[:size], HOP.size))
+        hops = hops[size:]
 
 
 def _listed(netlink: Netlink, protocol: int, families: Iterable[int] = FAMILIES, table: int = MAIN) -> list[bytes]:

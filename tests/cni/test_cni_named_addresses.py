@@ -176,6 +176,29 @@ async def test_a_router_is_the_gateway_where_the_host_is_not(cni: Host, main: st
     assert await cni.addresses() == ["10.1.2.2"]
 
 
+def through(*routers: str) -> dict[str, Any]:
+    return {"subnet": SUBNET, "routes": [{"dst": "198.51.100.0/24", "gw": router} for router in routers]}
+
+
+async def test_the_router_of_a_route_goes_to_no_host_or_container_unless_one_asks_for_it(cni: Host) -> None:
+    network = conf(ipam=through("10.1.2.1", "10.1.2.3", "10.1.2.5"), **PTP)
+
+    assert (await cni("ADD", network)).json["ips"] == [{"address": "10.1.2.4/24", "gateway": "10.1.2.2"}]
+    assert str((await cni.node.allocate("other", subnet=SUBNET)).address) == "10.1.2.6"
+    assert (await cni("ADD", network, container="vpn", args="IP=10.1.2.3")).address == "10.1.2.3/24"
+
+
+async def test_a_route_through_this_host_or_a_link_local_address_names_no_router(cni: Host) -> None:
+    assert gateways(await cni("ADD", conf(**PTP))) == ["10.1.2.1"]
+    named = through("10.1.2.9") | {"gateway": "10.1.2.9"}
+
+    own = await cni("ADD", conf(ipam=through("10.1.2.1", "fe80::1", "0.0.0.0"), **PTP), container="c2")
+    shared = await cni("ADD", conf(name="other", ipam=named, **PTP), container="c3")
+
+    assert (gateways(own), gateways(shared)) == (["10.1.2.1"], ["10.1.2.9"])
+    assert cni.node.read(lambda peer: peer.state.unleased.routers) == {}
+
+
 async def test_a_named_gateway_is_leased_once_and_outlasts_its_containers(cni: Host) -> None:
     network = conf(ipam={"subnet": SUBNET, "gateway": "10.1.2.9"}, **PTP)
     for container in "c1", "c2":

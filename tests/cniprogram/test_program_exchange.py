@@ -56,6 +56,16 @@ def test_odd_values_and_binary_input_arrive_unchanged(program: Program) -> None:
     assert asked[0].stdin == binary
 
 
+@pytest.mark.parametrize("names", [b"", b"6e6f6e65", b"zz", b"6", b"2e2e2f78", b"61" * 16])
+def test_a_refusal_is_printed_if_it_names_no_interface_that_can_keep_its_route(program: Program, names: bytes) -> None:
+    refusal = answer(400, b'{"code":11}').replace(b"\r\n", b"\r\nRingipam-Accept-Ra: %b\r\n" % names, 1)
+
+    with daemon(program.socket, says(refusal), says(answer(200, b"{}"))) as asked:
+        done = program.call("ADD")
+
+    assert (done.error, len(asked)) == ({"code": 11}, 1)
+
+
 @pytest.fixture
 def netns() -> Iterator[str]:
     """A network namespace with an address of each family."""

@@ -1,4 +1,4 @@
-"""A host that has its IPv6 default route from router advertisements learns how to keep it."""
+"""A host that has its IPv6 default route from router advertisements keeps it, or learns how to."""
 
 import json
 import re
@@ -11,7 +11,10 @@ from pathlib import Path
 import pytest
 from daemons import until
 from lab import RINGIPAM, Host, Lab, run
+from pods import PLUGINS, add_pod
 
+from ringipam.errors import RequestError
+from ringipam.kernel import advertisements
 from ringipam.kernel.advertisements import endangered, setting
 from ringipam.kernel.links import index_of
 from ringipam.kernel.namespaces import inside
@@ -68,6 +71,18 @@ def test_only_routes_that_forwarding_deletes_are_endangered(make_lab: Callable[.
     assert has_default_route(host)
 
 
+def test_a_setting_that_cannot_be_stored_is_a_refusal_with_the_remedy(
+    make_lab: Callable[..., Lab], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host, router = make_lab(2).hosts
+    connect(host, router)
+    advertise(host, router)
+    monkeypatch.setattr(advertisements, "settings_file", lambda interface: tmp_path)
+
+    with pytest.raises(RequestError, match="accept_ra=2"):
+        inside(host.namespace, lambda: advertisements.keep_default_routes(after_reboot=True))
+
+
 def test_a_route_of_a_network_manager_is_not_endangered(make_lab: Callable[..., Lab]) -> None:
     host, router = make_lab(2).hosts
     connect(host, router)
@@ -75,6 +90,31 @@ def test_a_route_of_a_network_manager_is_not_endangered(make_lab: Callable[..., 
     run(*host.inside, "ip", "-6", "route", "add", "default", "via", "fe80::1", "dev", UPLINK, "proto", "ra")
     assert inside(host.namespace, endangered) == []
     sysctl(host, "net.ipv6.conf.all.forwarding=1")
+    assert has_default_route(host)
+
+
+@pytest.mark.long
+@pytest.mark.needs(str(PLUGINS / "ptp"), "unshare")
+def test_the_first_pod_with_ipv6_keeps_the_route_or_is_refused(make_lab: Callable[..., Lab]) -> None:
+    host, router = make_lab(2, "10.32.0.0/16", "fd00:32::/112").hosts
+    connect(host, router)
+    advertise(host, router)
+    host.launch("--init", "alone", "--docker-api", "none")
+    host.cli("prime")
+    ptp, ipv6 = {"type": "ptp"}, {"subnet": "fd00:32::/112"}
+    sysctl(host, "net.ipv6.conf.default.accept_dad=0")
+    assert of_status(host) == [], "without Docker, nothing costs the route"
+
+    assert "ips" in add_pod(host, ptp, {"subnet": "10.32.0.0/16"})
+    assert inside(host.namespace, endangered) == [UPLINK]
+
+    leases = host.view("leases")["leases"]
+    read_only = "unshare", "--mount", "sh", "-ec", 'mount -o bind,ro /proc/sys /proc/sys; exec "$0"'
+    assert "accept_ra=2" in add_pod(host, ptp, ipv6, read_only)["msg"]
+    assert host.view("leases")["leases"] == leases
+
+    assert "ips" in add_pod(host, ptp, ipv6)
+    assert run(*host.inside, "sysctl", "-n", "net.ipv6.conf.all.forwarding").strip() == "1"
     assert has_default_route(host)
 
 
@@ -88,25 +128,26 @@ def of_install(host: Host, *options: str) -> list[str]:
     return [text for text in json.loads(answer)["warnings"] if "accept_ra" in text]
 
 
-def test_status_and_cni_install_name_the_setting_before_and_after_the_route_is_lost(
+def test_status_names_the_setting_before_docker_costs_the_route_and_cni_install_too_afterwards(
     make_lab: Callable[..., Lab], tmp_path: Path
 ) -> None:
     host, router = make_lab(2, "10.32.0.0/16").hosts
     connect(host, router)
     advertise(host, router)
-    host.launch()
+    host.launch("--docker-plugin", str(host.directory / "docker.sock"), "--docker-api", "none")
     host.cli("prime")
     assert of_status(host) == []
 
     run(*RINGIPAM, "range", "add", "fd00:32::/112", "--yes", "--socket", str(host.socket))
     (before,) = until("status warns", lambda: of_status(host))
     assert "then loses its IPv6 default route on up0.100" in before
-    assert (of_install(host), of_install(host, "--subnet", "fd00:32::/112")) == ([], [before])
+    assert of_install(host, "--subnet", "fd00:32::/112") == []
 
     sysctl(host, "net.ipv6.conf.all.forwarding=1")
     assert not has_default_route(host)
     (after,) = of_status(host)
     assert after.startswith("this host has no IPv6 default route")
+    assert (of_install(host), of_install(host, "--subnet", "fd00:32::/112")) == ([], [after])
 
     (command,) = {re.findall("`(.*)`", text)[0] for text in (before, after)}
     run(*host.inside, "sh", "-ec", command.replace("/etc/sysctl.d", str(tmp_path)))

@@ -1,4 +1,4 @@
-"""Remembers the gateways of CNI networks that are routers, and not on a host (safety.md S37).
+"""Remembers the routers that CNI networks name: gateways that are not on a host, and `gw` of routes (safety.md S37).
 
 Such a router gets no lease, so an ADD needs no other host, and an operator can still claim the address. The first ADD
 writes the document `router/ADDRESS`. The document stays, as the router outlives the containers and their host.

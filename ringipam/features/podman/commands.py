@@ -40,6 +40,7 @@ def create(options: Namespace) -> None:
         else:
             subnets = network.blocks
             blocks.lease_again(network)
+            _keep_default_routes(subnets)
             if options.block or options.pool or options.mtu or (options.ipv6 and subnets[-1].family == 4):
                 warn(f"{options.name} exists, so it stays as it is: to change it, remove it first")
         blocks.release_unused()  # of an interrupted command with other options
@@ -60,6 +61,7 @@ def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
     earlier = blocks.leases()
     try:
         subnets = blocks.lease_new()
+        _keep_default_routes(subnets)
         settings = [*(f"--subnet={subnet}" for subnet in subnets), f"--label={DAEMON_LABEL}={blocks.socket}"]
         mtu = options.mtu or blocks.tunnel_mtu() or _mtu_of_the_way_out(subnets)
         if mtu:
@@ -75,6 +77,12 @@ def _make_network(blocks: _Blocks, options: Namespace) -> list[Cidr]:
                 blocks.release(lease for lease in blocks.leases() if lease not in earlier)
         raise
     return subnets
+
+
+def _keep_default_routes(subnets: list[Cidr]) -> None:
+    """Podman switches forwarding on without ringipam, also after a reboot."""
+    if any(subnet.family == 6 for subnet in subnets):
+        advertisements.keep_default_routes(after_reboot=True)
 
 
 def _joining(blocks: list[Cidr], networks: Networks) -> list[str]:

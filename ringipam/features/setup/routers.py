@@ -5,20 +5,20 @@ from functools import partial
 
 from ringipam.features.setup.dialogue import Dialogue
 from ringipam.features.setup.files import Record, Step
-from ringipam.kernel.advertisements import SETTINGS, endangered, setting, settings_file
+from ringipam.kernel.advertisements import SETTINGS, endangered, protect, setting, settings_file
 
 HEADER = "# Written by `ringipam setup`. It keeps the IPv6 default route when this host forwards packets.\n"
 
 
 def protections(record: Record) -> Iterator[Step]:
-    def protect(interface: str) -> None:
+    def protect_for_good(interface: str) -> None:
         record.advertised = [*dict.fromkeys([*record.advertised, interface])]
         record.write(settings_file(interface), f"{HEADER}{setting(interface)} = 2\n".encode())
-        (SETTINGS / interface / "accept_ra").write_text("2")
+        protect(interface)
 
     for interface in endangered():
         text = f"set {setting(interface)} to 2, also after a reboot, so that the IPv6 default route stays"
-        yield Step(text, partial(protect, interface))
+        yield Step(text, partial(protect_for_good, interface))
 
 
 def resets(record: Record, dialogue: Dialogue) -> Iterator[Step]:

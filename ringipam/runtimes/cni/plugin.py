@@ -44,8 +44,10 @@ from ringipam.runtimes.cni.ranges import (
     uses_default,
 )
 from ringipam.runtimes.cni.requested import read_args, read_requested, split_args, valid_attachments
+from ringipam.runtimes.cni.routes import read_routes
 from ringipam.runtimes.cni.status import check_node
 from ringipam.runtimes.cni.tombstones import Tombstones
+from ringipam.runtimes.cni.uplinks import Uplinks
 from ringipam.runtimes.parents import ON_A_PARENT, ROUTED_MODES, SearchOn, search_nowhere
 from ringipam.server.connection import caller_process
 from ringipam.server.questions import known_subnets, preferred, preferred_now, recovered_leases
@@ -73,13 +75,15 @@ class Plugin:
         tombstones: Path,
         search_on: SearchOn = search_nowhere,
         resolver: Resolver | None = None,
+        uplinks: Uplinks | None = None,
     ) -> None:
+        self._uplinks = uplinks
         self._resolver = resolver
         self._search_on = search_on
         self.tombstones = Tombstones(tombstones, self.replay, attachments.await_recovery)
         self.leftovers = Leftovers(attachments)
         self._leases = attachments
-        self._issuer = Issuer(attachments)
+        self._issuer = Issuer(attachments, uplinks)
         self._route_table = routetable.RouteTable(attachments)
         self._reads = trio.CapacityLimiter(READS_AT_ONCE)
         self._default: tuple[Cidr, ...] = ()
@@ -153,10 +157,12 @@ class Plugin:
         args = read_args(call.args)
         sets = await self._sets(network, ipam)
         requested = read_requested(network, args, sets)
+        if self._uplinks is not None:
+            self._uplinks.check_forwarding(sets, network.version)
         if parent := _parent(network):
             parents = frozenset((source.subnet, parent) for ranges in sets for source in ranges)
             await self._search_on(f"cni/{network.name}", parents)
-        routes = results.read_routes(ipam)
+        routes = read_routes(ipam)
         dns = {}
         if path := ipam.text("resolvConf"):
             dns = await trio.to_thread.run_sync(results.read_dns, path, abandon_on_cancel=True, limiter=self._reads)

@@ -13,6 +13,7 @@ from ringipam.model.address import SUBNET_SIZE_MIN, Cidr, Range, parse_address, 
 from ringipam.model.plan import SETTLE_S, Pool, check_settle
 from ringipam.runtimes.cni.call import CONFIGS_CACHED, NetworkConfig, Section, wrong
 from ringipam.runtimes.cni.errors import about
+from ringipam.runtimes.cni.routes import read_routes
 from ringipam.server.questions import planned_pool
 from ringipam.server.routes import Asker
 
@@ -29,6 +30,7 @@ BY_ROUTES = ("uniqueBy", "settle", "excludeEnds")
 IGNORED = ("resolveConf", "dataDir", "Name")
 """Other programs write these, and `name`."""
 IPAM_KEYS = (*RANGE_KEYS, *BY_ROUTES, "type", "name", "pool", "ranges", "routes", "resolvConf", "byNamespace", *IGNORED)
+LINK_LOCAL = parse_cidr("fe80::/10")
 
 # The gateway of a range that names none.
 _HOST = "host"
@@ -53,7 +55,9 @@ class AddressRange:
     is_implied: bool = False
     """The configuration names a pool or no subnet. So it gets no address of a leased block."""
     avoid: tuple[int, ...] = ()
-    """The gateways in the span, also those of the network's other ranges."""
+    """The gateways in the span, also those of the network's other ranges, and the `gw` of its routes."""
+    routers: tuple[int, ...] = ()
+    """The network's gateways and `gw` that the main plugin does not put on the host."""
 
 
 RangeSet = tuple[AddressRange, ...]
@@ -169,11 +173,28 @@ def read_sets(network: NetworkConfig, ipam: Ipam, default: tuple[Cidr, ...]) -> 
             raise RequestError(f"two ranges overlap: {to_address(both.start)} to {to_address(both.end - 1)} is in both")
     if network.version in ONE_OF_A_FAMILY and len({ranges[0].subnet.family for ranges in sets}) < len(sets):
         raise RequestError(f"cniVersion {network.version} allows one address of each family, and these sets give more")
-    gateways = sorted({source.gateway for ranges in sets for source in ranges if source.gateway is not None})
-    return [
-        tuple(replace(source, avoid=tuple(at for at in gateways if at in source.span)) for source in ranges)
-        for ranges in sets
-    ]
+    return _with_routers(sets, _next_hops(ipam))
+
+
+def gateways_of(sets: Sequence[RangeSet]) -> set[int]:
+    return {source.gateway for ranges in sets for source in ranges if source.gateway is not None}
+
+
+def _with_routers(sets: Sequence[RangeSet], next_hops: set[int]) -> list[RangeSet]:
+    named = sorted(gateways_of(sets) | next_hops)
+    on_host = {source.gateway for ranges in sets for source in ranges if source.host_is_gateway}
+    routers = tuple(at for at in named if at not in on_host)
+
+    def complete(source: AddressRange) -> AddressRange:
+        return replace(source, avoid=tuple(at for at in named if at in source.span), routers=routers)
+
+    return [tuple(map(complete, ranges)) for ranges in sets]
+
+
+def _next_hops(ipam: Ipam) -> set[int]:
+    """Return the `gw` of the routes, without those that no pool can have."""
+    found = {parse_address(str(route["gw"])) for route in read_routes(ipam) if "gw" in route}
+    return {at for at in found if not to_address(at).is_unspecified and at not in LINK_LOCAL.range}
 
 
 def uses_default(ipam: Ipam, sets: Sequence[RangeSet]) -> bool:

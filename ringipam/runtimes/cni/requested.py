@@ -8,7 +8,7 @@ from ringipam.model.address import address_text, parse_listed
 from ringipam.model.attachment import HOST_NAME, NAMESPACE, POD
 from ringipam.runtimes.cni.call import CONFIGS_CACHED, NetworkConfig, Section, brief, wrong
 from ringipam.runtimes.cni.errors import BAD_CONFIG, BAD_ENVIRONMENT, CniError, about
-from ringipam.runtimes.cni.ranges import SETS_MAX, RangeSet, range_with
+from ringipam.runtimes.cni.ranges import SETS_MAX, RangeSet, gateways_of, range_with
 
 POD_LABELS = {"K8S_POD_NAME": POD, "K8S_POD_NAMESPACE": NAMESPACE, "NERDCTL_CNI_DHCP_HOSTNAME": HOST_NAME}
 KNOWN = {"IP", "IgnoreUnknown", *POD_LABELS}
@@ -62,7 +62,7 @@ def read_requested(network: NetworkConfig, args: Mapping[str, str], sets: Sequen
         found = next((address for address in left if range_with(ranges, address)), None)
         if found is not None:
             left.remove(found)
-            if any(found in source.avoid for source in ranges):
+            if found in gateways_of(sets):
                 raise RequestError(f"the requested {address_text(found)} is the gateway")
         chosen.append(found)
     if left:

@@ -3,7 +3,6 @@
 import errno
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from functools import lru_cache
 from typing import Any
 
 from msgspec.json import encode
@@ -13,15 +12,12 @@ from ringipam.host import Resolver
 from ringipam.model.address import address_text, parse_address, parse_interface
 from ringipam.model.lease import Lease
 from ringipam.node.store.files import read_file
-from ringipam.runtimes.cni.call import CONFIGS_CACHED, VERSIONS, NetworkConfig, Section, brief, wrong
+from ringipam.runtimes.cni.call import VERSIONS, NetworkConfig, Section, brief
 from ringipam.runtimes.cni.errors import BAD_CONFIG, IO_FAILURE, CniError, about
 from ringipam.runtimes.cni.ranges import ONE_OF_A_FAMILY, AddressRange, RangeSet
 
 WITH_FAMILY = ("0.3.0", "0.3.1", "0.4.0")
 """Versions in which each address names its family."""
-ROUTES_MAX = 256
-ROUTE_NUMBERS = ("mtu", "advmss", "priority", "table", "scope")
-"""Keys of a route since 1.1.0. libcni passes them on in every version."""
 RESOLV_CONF_SIZE_MAX = 64 * 1024
 
 Issued = list[tuple[Lease, AddressRange]]
@@ -61,28 +57,6 @@ def _family(route: Mapping[str, object]) -> int:
 
 def versions(asked: str) -> bytes:
     return encode({"cniVersion": asked, "supportedVersions": VERSIONS}) + b"\n"
-
-
-@lru_cache(maxsize=CONFIGS_CACHED)
-def read_routes(ipam: Section) -> list[dict[str, object]]:
-    routes = ipam.items("routes", "routes")
-    if len(routes) > ROUTES_MAX:
-        raise RequestError(f"ipam.routes has more than {ROUTES_MAX} routes")
-    return [_route(Section(*route)) for route in routes]
-
-
-def _route(route: Section) -> dict[str, object]:
-    destination = route.text("dst")
-    gateway = route.text("gw")
-    with about(route.path):
-        address, length = parse_interface(destination)
-        shown = _present(dst=f"{address_text(address)}/{length}", gw=gateway and address_text(parse_address(gateway)))
-    for name in ROUTE_NUMBERS:
-        if (number := route.get(name, int, "a number")) is not None:
-            if not 0 <= number < 1 << 32:
-                raise wrong(route.path_of(name), "a number below 4294967296", number)
-            shown[name] = number
-    return shown
 
 
 def own_dns(resolver: Resolver, sets: Sequence[RangeSet]) -> dict[str, object]:

@@ -1,5 +1,6 @@
 """Runs the CNI plugin in the daemon: its route, and the tasks that look after its leases."""
 
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from http import HTTPStatus
@@ -18,6 +19,7 @@ from ringipam.runtimes.cni.errors import BAD_ENVIRONMENT, BUG, CniError
 from ringipam.runtimes.cni.flushed import FlushedContainers
 from ringipam.runtimes.cni.netns import Kernel
 from ringipam.runtimes.cni.plugin import Plugin
+from ringipam.runtimes.cni.uplinks import EndangeredRouteError, Uplinks
 from ringipam.runtimes.parents import SearchOn, search_nowhere
 from ringipam.server.connection import came_over_tcp
 from ringipam.server.http import Response
@@ -32,6 +34,9 @@ standard input follow. The answer is what the plugin prints: 200 for exit status
 The plugin adds two variables of its own. `RINGIPAM_ADDRESSES` has the container's `/proc/net/if_inet6` and
 `/proc/net/fib_trie`. It is sent with an ADD, and with a DEL whose interface is missing. `RINGIPAM_FAILED_ADD=1` marks
 the DEL by which a main plugin undoes its failed ADD.
+
+If an ADD would cost the host its IPv6 default route, the refusal has the header `Ringipam-Accept-Ra`. It lists
+interfaces, each in hexadecimal. The plugin sets their `accept_ra` to 2, and repeats the request once.
 """
 
 _log = get_logger(__name__)
@@ -60,7 +65,11 @@ def route(plugin: Plugin, wait_after_reboot: Callable[[], Awaitable[None]] | Non
 def _refuse(error: RingIpamError) -> Response:
     """Return an error result of CNI. After a 503 the program stores a DEL as a tombstone."""
     shown = error if isinstance(error, CniError) else CniError(BUG, error.message, code=error.code, later=True)
-    return Response(HTTPStatus.SERVICE_UNAVAILABLE if shown.later else HTTPStatus.BAD_REQUEST, shown.as_json())
+    status = HTTPStatus.SERVICE_UNAVAILABLE if shown.later else HTTPStatus.BAD_REQUEST
+    if isinstance(shown, EndangeredRouteError):
+        names = " ".join(os.fsencode(name).hex() for name in shown.interfaces)  # a name can have almost any byte
+        return Response(status, shown.as_json(), headers=(f"Ringipam-Accept-Ra: {names}",))
+    return Response(status, shown.as_json())
 
 
 @asynccontextmanager
@@ -74,14 +83,16 @@ async def open_cni(
     warn_by: Callable[[Callable[[], list[str]]], None] | None = None,
     wait_after_reboot: Callable[[], Awaitable[None]] | None = None,
     files: FileChanges | None = None,
+    uplinks: Uplinks | None = None,
 ) -> AsyncIterator[tuple[Route, ...]]:
     """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone.
 
-    With `warn_by`, also watch the containers' rules in this host's firewall.
+    With `warn_by`, also watch the containers' rules in this host's firewall. With `uplinks`, an ADD costs the host none
+    of its routes.
     """
     attachments = Attachments(asker, machine)
     directory = config.cni_directory
-    plugin = Plugin(attachments, directory, search_on, resolver)
+    plugin = Plugin(attachments, directory, search_on, resolver, uplinks)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:

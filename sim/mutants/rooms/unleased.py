@@ -44,6 +44,18 @@ MUTANTS = (
 TESTED = (
     caught_by_tests(
         "S37",
+        "next-hop-becomes-a-gateway",
+        "A host takes the address of its own router as a gateway.",
+        Edit(Gateways._router_at, "if verb.is_next_hop:", "if False:"),
+    ),
+    caught_by_tests(
+        "S37",
+        "router-of-a-pool-becomes-a-gateway",
+        "A host takes the address of a LAN's router as a gateway.",
+        Edit(Gateways._router_at, "if pool else", "if False else"),
+    ),
+    caught_by_tests(
+        "S37",
         "named-router-is-issued",
         "A host issues the gateway that its CNI network names.",
         Edit(UnleasedAddresses._update_needed, "in self.routers.items()}", "in ()}"),

@@ -428,11 +428,11 @@ def test_forwarding_is_switched_on_only_for_the_guests_family_and_never_at_the_c
     assert "guests" not in alone.sh("nft list tables")
 
     alone.start_guest("four")
-    with pytest.raises(RequestError, match="accept_ra=2"):
-        alone.start_guest("six", subnet=RANGES[1])
+    settings = "sysctl -n net.ipv4.ip_forward net.ipv6.conf.all.forwarding net.ipv6.conf.br0.accept_ra"
+    assert alone.sh(settings).split() == ["1", "0", "1"]
 
-    assert alone.sh("sysctl -n net.ipv4.ip_forward net.ipv6.conf.all.forwarding").split() == ["1", "0"]
-    assert len(alone.links()) == 1
+    alone.start_guest("six", subnet=RANGES[1])
+    assert alone.sh(settings).split() == ["1", "1", "2"]
 
 
 def test_guests_outlast_the_daemon_and_the_next_one_removes_their_links_or_keeps_their_leases(alone):

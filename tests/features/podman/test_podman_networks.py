@@ -112,6 +112,17 @@ def test_a_block_stays_leased_while_podman_has_it_and_is_leased_again_if_it_is_l
     assert [lease["id"] for lease in machine.leases()] == ["podman:db"]
 
 
+def test_a_network_with_ipv6_keeps_the_default_route_of_a_router_also_after_a_reboot(machine: Machine) -> None:
+    prepared(machine)
+    machine.run("sysctl", "-qw", "net.ipv6.conf.all.forwarding=0", "net.ipv6.conf.br0.accept_ra=1")
+    machine.run("ip", "-6", "route", "add", "default", "via", "fe80::99", "dev", "br0", "proto", "ra")
+
+    assert does(machine, "create", "web", "--ipv6")["warnings"] == []
+
+    assert machine.run("sysctl", "-n", "net.ipv6.conf.br0.accept_ra").strip() == "2"
+    assert machine.run("cat", "/etc/sysctl.d/90-ringipam-br0.conf").strip() == "net.ipv6.conf.br0.accept_ra=2"
+
+
 def test_what_cannot_be_done_changes_nothing(machine: Machine) -> None:
     podman = prepared(machine)
     podman("network", "create", "--subnet", "10.32.0.0/24", "mine")

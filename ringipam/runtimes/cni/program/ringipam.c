@@ -9,6 +9,9 @@
  *
  * An ADD waits for a daemon that restarts, as most runtimes do not try again. No other command waits for that.
  *
+ * The daemon refuses an ADD by which the host would lose its IPv6 default route, and names the interfaces in the header
+ * Ringipam-Accept-Ra. The daemon may not write to /proc/sys. So the program sets their accept_ra to 2, and asks again.
+ *
  * A DEL must not be lost (CNI SPEC, "DEL": a plugin should complete it without error even if resources are missing).
  * If the daemon does not answer a DEL, the program stores it as a tombstone: a file with the body of the request, which
  * the daemon carries out when it is back.
@@ -38,6 +41,7 @@ enum {
     SOCKET_SIZE = sizeof(((struct sockaddr_un *)0)->sun_path),
     DIRECTORY_SIZE = 256,
     MARK_SIZE = 17,
+    INTERFACE_SIZE = 16, /* IFNAMSIZ */
     LONG_S = 60,
     SHORT_S = 10,
     RESTART_S = 8, /* longer than RestartSec of the unit, and the daemon's start */
@@ -507,21 +511,25 @@ static int is_named(const char *at, const char *name)
     return 1;
 }
 
+/* Return the value of a header, which ends with '\r', or NULL. `name` begins with the line break before it. */
+static const char *header(size_t head, const char *name)
+{
+    const char *at, *end = answer + head;
+    size_t size = strlen(name);
+
+    for (at = answer; (size_t)(end - at) > size + 1; at++)
+        if (is_named(at, name))
+            return at + size + strspn(at + size, " \t");
+    return NULL;
+}
+
 /* Return the Content-Length (RFC 9110, 8.6), or -1 if it is missing or malformed. */
 static long content_length(size_t head)
 {
-    const char name[] = "\r\ncontent-length:";
-    const char *at, *end = answer + head;
+    const char *at = header(head, "\r\ncontent-length:");
     long length = 0;
 
-    for (at = answer; (size_t)(end - at) > sizeof name; at++)
-        if (is_named(at, name))
-            break;
-    if ((size_t)(end - at) <= sizeof name)
-        return -1;
-    for (at += sizeof name - 1; *at == ' ' || *at == '\t'; at++)
-        ;
-    if (*at < '0' || *at > '9')
+    if (!at || *at < '0' || *at > '9')
         return -1;
     for (; *at >= '0' && *at <= '9'; at++)
         if (length <= ANSWER_SIZE_MAX)
@@ -595,6 +603,55 @@ static struct reply ask_daemon(const char *command)
     if (reply.status && reply.status != 200 && (!reply.size || reply.body[0] != '{'))
         return no_reply("it refuses requests"); /* not a CNI result, so no runtime could read it */
     return reply;
+}
+
+/* ── the IPv6 default route ────────────────────────────────────────────────────────────────────────────── */
+
+static int hex_digit(char letter)
+{
+    if (letter >= '0' && letter <= '9')
+        return letter - '0';
+    return letter >= 'a' && letter <= 'f' ? letter - 'a' + 10 : -1;
+}
+
+/* Decode the name of an interface. Returns what follows it, or NULL if it is none. */
+static const char *read_interface(const char *at, char *name)
+{
+    size_t size = 0;
+
+    for (; size + 1 < INTERFACE_SIZE && hex_digit(at[0]) >= 0 && hex_digit(at[1]) >= 0; at += 2)
+        name[size++] = (char)(hex_digit(at[0]) * 16 + hex_digit(at[1]));
+    name[size] = '\0';
+    return size && !strchr(name, '/') && (*at == ' ' || *at == '\r') ? at + (*at == ' ') : NULL;
+}
+
+/* Let an interface go on hearing its router while the host forwards packets. Returns whether that has worked. */
+static int accept_advertisements(const char *interface)
+{
+    int fd, is_written;
+
+    text_size = 0;
+    add("/proc/sys/net/ipv6/conf/");
+    add(interface);
+    add("/accept_ra");
+    text[text_size] = '\0';
+    if ((fd = openat(AT_FDCWD, text, O_WRONLY | O_CLOEXEC)) < 0)
+        return 0;
+    is_written = write_all(fd, "2", 1) == 0;
+    close(fd);
+    return is_written;
+}
+
+/* Protect the interfaces that a refusal names. Returns whether there was any, so that the ADD is worth repeating. */
+static int keep_default_routes(struct reply refusal)
+{
+    const char *at = header((size_t)(refusal.body - answer), "\r\nringipam-accept-ra:");
+    char interface[INTERFACE_SIZE];
+    int has_any = 0;
+
+    while (at && (at = read_interface(at, interface)))
+        has_any |= accept_advertisements(interface);
+    return has_any;
 }
 
 /* ── tombstones ────────────────────────────────────────────────────────────────────────────────────────── */
@@ -718,6 +775,8 @@ int main(void)
     if (choose_path(socket_path, sizeof socket_path, "RINGIPAM_SOCKET", built_in_socket, SOCKET_SIZE) < 0)
         reply = no_reply("RINGIPAM_SOCKET is too long for a socket");
     else
+        reply = ask_daemon(command);
+    if (strcmp(command, "ADD") == 0 && reply.status == 400 && keep_default_routes(reply))
         reply = ask_daemon(command);
     if (strcmp(command, "DEL") == 0 && (reply.status == 0 || reply.status == 503))
         return bury(reply.why ? reply.why : "it cannot do it now");
