@@ -6,8 +6,9 @@ import trio
 
 from ringipam.kernel.addresses import AddressTable
 from ringipam.kernel.links import Link
-from ringipam.kernel.prefixes import PathChanges, other_paths
+from ringipam.kernel.prefixes import PathChanges
 from ringipam.kernel.routes import Route, unicast_routes
+from ringipam.model.other_paths import other_paths
 from ringipam.model.prefixes import OtherPath
 
 PAUSE_S = 0.25

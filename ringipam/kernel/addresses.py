@@ -5,7 +5,7 @@ import os
 import re
 import struct
 from collections.abc import Collection, Iterable, Sequence
-from typing import NamedTuple, override
+from typing import override
 
 from ringipam.kernel.links import index_of, keep_secondary_addresses, links
 from ringipam.kernel.netlink import (
@@ -25,6 +25,8 @@ from ringipam.kernel.netlink import (
     read_attributes,
 )
 from ringipam.model.address import Cidr, address_text, enclosing, family_of, parse_interface
+from ringipam.model.kernel import Interface as Interface
+from ringipam.model.kernel import Present as Present
 
 VIRTUAL, SPARE = 201, 202
 """Mark our addresses by their purpose: `ip address show proto 201`. Kernels before 5.18 ignore it."""
@@ -62,28 +64,6 @@ HEAD = struct.Struct("=BBBBI")
 def keeps_tags() -> bool:
     """Return whether the kernel remembers which addresses are ours."""
     return tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (5, 18)
-
-
-class Interface(NamedTuple):
-    """An address with its prefix length on a device."""
-
-    device: int
-    address: int
-    prefix_len: int
-
-    @property
-    def network(self) -> tuple[Cidr, int]:
-        """Its subnet and device."""
-        return enclosing(self.address, self.prefix_len), self.device
-
-
-class Present(NamedTuple):
-    """An address that this host has now."""
-
-    interface: Interface
-    flags: int
-    tag: int
-    """The purpose for which `put_address` added it, perhaps in an earlier run of the daemon, or 0."""
 
 
 def present_addresses(netlink: Netlink) -> list[Present]:

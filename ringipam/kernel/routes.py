@@ -30,16 +30,14 @@ from ringipam.kernel.netlink import (
     read_attributes,
 )
 from ringipam.model.address import IPV4, Cidr, Range, family_of, parse_address, parse_cidr
+from ringipam.model.kernel import BY_HAND as BY_HAND
+from ringipam.model.kernel import METRIC as METRIC
+from ringipam.model.kernel import PROTOCOL as PROTOCOL
+from ringipam.model.kernel import Route as Route
+from ringipam.model.kernel import Way as Way
 
-PROTOCOL = 201
-"""Marks our routes: `ip route show proto 201`. No routing daemon uses this number."""
 ROUTE_TABLE = 192
 """The protocol number of the routes of `route-table`, by which routing daemons select them."""
-BY_HAND = 4
-"""Routes of the kernel and of operators have protocol numbers up to this one."""
-METRIC = 6783
-"""Of all our routes, as another metric makes a second route to the same prefix. Other programs use lower ones, so their
-routes to the same prefix have priority, and ours never replaces them."""
 BACKSTOP = METRIC + 1
 """The metric of an `unreachable` route behind each route into a tunnel. The kernel deletes the routes of an interface
 that goes, as when `wireguard-go` ends with the service. The default route would then carry the packets unencrypted."""
@@ -92,41 +90,6 @@ HEAD = struct.Struct("=BBBBBBBBI")
 TABLE_AT, PROTOCOL_AT, TYPE_AT = 4, 5, 7
 HOP = struct.Struct("=HBBi")
 """struct rtnexthop: length with its attributes, flags, weight, device."""
-
-
-class Route(NamedTuple):
-    """Without a gateway, a route leads to the network of `device`. Without a device, its addresses are unreachable.
-
-    Of several next hops, it has the first one.
-    """
-
-    destination: Cidr
-    device: int = 0
-    gateway: int | None = None
-    protocol: int = PROTOCOL
-    metric: int = METRIC
-
-    @property
-    def is_learned(self) -> bool:
-        """Whether a routing daemon has learned it from another host."""
-        return self.gateway is not None and self.protocol > BY_HAND and self.protocol != PROTOCOL
-
-
-class Way(NamedTuple):
-    """How the kernel reaches an address."""
-
-    device: int
-    gateway: int | None
-    """None if the address is on the network of the device."""
-    source: int | None
-    """The address from which this host sends."""
-    is_local: bool
-    """Whether the address is one of this host."""
-
-    @property
-    def is_direct(self) -> bool:
-        """Whether it is another host's address, on a network of this one."""
-        return self.gateway is None and not self.is_local
 
 
 def routes(netlink: Netlink, protocol: int = PROTOCOL, families: Iterable[int] = FAMILIES) -> list[Route]:

@@ -5,13 +5,12 @@ A prefix is due if either has changed. Only due prefixes are passed on to the ta
 """
 
 from collections.abc import Callable, Iterator, Sequence, Set
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from ringipam.core.settings import name_of
 from ringipam.features.routes.requests import FoundRoutes, PrefixOwner
-from ringipam.features.routes.table import RouteTable
-from ringipam.kernel.routes import Route
 from ringipam.model.address import Cidr, address_text
+from ringipam.model.kernel import Route
 
 
 class Entry(NamedTuple):
@@ -50,8 +49,17 @@ def direct_next_hop(hop: tuple[int, int] | None, host: str, next_hops: tuple[int
     return NextHop(None, f"{why}: see `ringipam status` there. For tunnels, run `ringipam tunnels on`")
 
 
+class WantedRoutes(Protocol):
+    """What `Entries` needs of the table."""
+
+    refused: dict[Cidr, str]
+
+    def want(self, prefix: Cidr, route: Route | None, *, is_tunnelled: bool = False) -> None: ...
+    def unwant(self, prefix: Cidr) -> None: ...
+
+
 class Entries:
-    def __init__(self, name: str, table: RouteTable) -> None:
+    def __init__(self, name: str, table: WantedRoutes) -> None:
         self._name, self._table = name, table
         self.own: set[Cidr] = set()
         """This host's prefixes. Packets to unused addresses end here, and do not go on to another router."""

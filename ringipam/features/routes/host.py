@@ -22,8 +22,9 @@ from ringipam.errors import RingIpamError
 from ringipam.features.routes.entries import Entries, Entry, NextHop
 from ringipam.features.routes.firewalls import Firewalls
 from ringipam.features.routes.foreign import LOOK_S
+from ringipam.features.routes.hops import Ring, TunnelEnd, own_side
 from ringipam.features.routes.observers import Observers
-from ringipam.features.routes.plan import Plan, Planner, Ring, TunnelEnd, own_side, tunnel_paths
+from ringipam.features.routes.plan import Plan, Planner, tunnel_paths
 from ringipam.features.routes.report import MissingRoutes, route_report
 from ringipam.features.routes.requests import RoutesReport, ShowRoutes, ShowTunnels, TunnelsReport, WantedTunnels
 from ringipam.features.routes.rules import route_inputs

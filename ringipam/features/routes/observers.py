@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from ringipam.errors import RequestError
 from ringipam.features.routes.entries import Entries
 from ringipam.features.routes.foreign import Foreign
-from ringipam.features.routes.plan import Observed, OwnSide, Ring, host_addresses, own_side
+from ringipam.features.routes.hops import Observed, OwnSide, Ring, host_addresses, own_side
 from ringipam.features.routes.requests import FindRoutes
 from ringipam.features.routes.tunnel_paths import daemon_addresses, own_addresses
 from ringipam.features.routes.ways import LINK_LOCAL, Ways, literal

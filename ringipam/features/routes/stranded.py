@@ -13,7 +13,7 @@ from contextlib import suppress
 
 import trio
 
-from ringipam.features.routes.plan import Ring
+from ringipam.features.routes.hops import Ring
 from ringipam.host.upkeep import logger
 from ringipam.kernel.addresses import addresses
 from ringipam.kernel.conntrack import delete_connections

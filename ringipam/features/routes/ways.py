@@ -10,10 +10,9 @@ from typing import NamedTuple
 
 from ringipam.core.wire.limits import NEXT_HOPS_MAX
 from ringipam.errors import RequestError
-from ringipam.kernel.addresses import Interface
-from ringipam.kernel.routes import Way
 from ringipam.model.address import Cidr, enclosing, family_of, parse_address, parse_cidr
 from ringipam.model.hostport import parse_endpoint
+from ringipam.model.kernel import Interface, Way
 
 LINK_LOCAL = parse_cidr("fe80::/10").range
 

@@ -9,9 +9,9 @@ from ringipam.errors import RequestError
 from ringipam.host.strangers import NAME_SERVER
 from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.prefixes import SHORTEST
 from ringipam.kernel.routes import PROTOCOL, routes
 from ringipam.model.address import Cidr, enclosing, family_of, parse_address, parse_cidr, parse_interface
+from ringipam.model.other_paths import SHORTEST
 
 SEARCHED = ("10.32.0.0/11", "10.64.0.0/10", "10.128.0.0/9", "172.16.0.0/16", "100.64.0.0/10")
 """Private networks, without the beginning of 10.0.0.0/8, where most offices and clouds are, and Docker Swarm."""
