@@ -574,7 +574,7 @@ class RingDict(TypedDict):
 class RouteDict(TypedDict):
     prefix: str
     host: str
-    """The host that has these addresses."""
+    """The host that has these addresses: its name, or its id if two hosts have that name."""
     via: str
     """The address of that host; empty if there is none."""
     device: str
@@ -616,6 +616,7 @@ class SharedTokensDict(TypedDict):
 
 class TunnelHostDict(TypedDict):
     host: str
+    """Its name, or its id if two hosts have that name."""
     endpoint: str
     """Where this host sends its packets, as `ADDRESS:PORT`; empty if that is unknown."""
     handshake_s: int | None

@@ -19,7 +19,10 @@ from ringipam.kernel.pings import answering
 from ringipam.kernel.routes import way_to
 from ringipam.model.address import family_of, parse_address, parse_cidr
 from ringipam.model.hostport import parse_endpoint
+from ringipam.model.names import titles
 from ringipam.model.paths import BLOCKED, FOREIGN_ADDRESSES, NO_PART
+from ringipam.model.peers import GONE, peer_id
+from ringipam.results import PeerDict, RouteDict, TunnelHostDict
 from ringipam.terminal.progress import waits_for
 
 WAIT_S = 6.0
@@ -37,11 +40,27 @@ class Path(NamedTuple):
     detail: str = ""
 
 
+def other_hosts(daemon: Client, reports: Iterable[RouteDict | TunnelHostDict]) -> dict[str, PeerDict]:
+    """Return the other hosts by what the reports call them: a name, or an id if two hosts have that name.
+
+    The silent former peer of a host that is back is left out.
+    """
+    own = daemon.status()["peer"]
+    me = peer_id(own)
+    reported = {report["host"] for report in reports}
+    members = {peer_id(peer): peer for peer in daemon.peers()["peers"] if peer["state"] not in GONE}
+    heard = {peer for peer, member in members.items() if member["state"] != "dead"}
+    running = {own["name"], *(members[peer]["name"] for peer in heard)}
+    former = {peer for peer, member in members.items() if member["name"] in running} - heard - reported
+    hosts = sorted(members.keys() - former)
+    return {title: members[peer] for peer, title in titles([*hosts, me]).items() if peer != me}
+
+
 def check_paths(daemon: Client, source: int) -> list[Path]:
     """Test the way from the leased address `source` to each host that can be reached."""
-    peers = {peer["name"]: peer["address"] for peer in daemon.peers()["peers"] if peer["state"] == "alive"}
+    hosts = other_hosts(daemon, daemon.routes()["routes"])
+    peers = {host: peer["address"] for host, peer in hosts.items() if peer["state"] == "alive"}
     status = daemon.status()
-    peers.pop(status["peer"]["name"], None)
     if status["routes"] != "direct":
         return [Path(host, "not tested", f"this host runs with --routes {status['routes']}") for host in peers]
     waits_for("test packets between addresses of the cluster")
@@ -116,8 +135,8 @@ def check_handshakes(daemon: Client) -> list[Path]:
     waits_for("handshakes in the tunnels")
     end_s = time.monotonic() + HANDSHAKES_S
     while True:
-        alive = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] == "alive"}
         found = daemon.tunnels()
+        alive = {host for host, peer in other_hosts(daemon, found["hosts"]).items() if peer["state"] == "alive"}
         tunnels = [tunnel for tunnel in found["hosts"] if tunnel["host"] in alive]
         paths = [_path(tunnel["host"], tunnel["problem"], found["problem"]) for tunnel in tunnels]
         is_ready = bool(found["addresses"]) and all(path.result != "failed" for path in paths)

@@ -27,7 +27,7 @@ def at(address: str, port: int = 6783) -> Endpoint:
 def host(daemon: str, own: str | None, *, is_reachable: bool = True) -> TunnelHost:
     """With `own` None, its daemon has just started."""
     tunnel = Tunnel(1, 6783, bytes(32), (parse_address(own),)) if own else None
-    return TunnelHost("one.1", f"{daemon}:6783", tunnel, is_reachable)
+    return TunnelHost("one", "one.1", f"{daemon}:6783", tunnel, is_reachable)
 
 
 def paths(other: TunnelHost, here: str, resolved: str = "", *, mtu: int = 1_500, has_ipv6: bool = True) -> Paths:

@@ -20,7 +20,7 @@ NAMES = "abc"
 def host(name: str, key: str | None = None) -> TunnelHost:
     """With the key "", its record says nothing."""
     key = name if key is None else key
-    return TunnelHost(name, f"{name}:6783", Tunnel(1, 6783, key.encode() * 32) if key else None, True)
+    return TunnelHost(name, name, f"{name}:6783", Tunnel(1, 6783, key.encode() * 32) if key else None, True)
 
 
 def carry_out(there: dict[bytes, set[Cidr]], change: Change) -> None:

@@ -24,7 +24,7 @@ class Follower:
         self.entries.replan(lambda host, *_: NextHop((devices[host], None)), [])
         self.peers = Peers()
         self._owners: dict[Cidr, str] = {}
-        self._hosts = [TunnelHost(name, "", Tunnel(1, 6783, key_of(name)), True) for name in devices]
+        self._hosts = [TunnelHost(name, name, "", Tunnel(1, 6783, key_of(name)), True) for name in devices]
 
     async def _pause(self) -> None:
         self.on_pause()

@@ -12,11 +12,10 @@ from ringipam.errors import RequestError
 from ringipam.model.lease import SETUP, with_helpers
 from ringipam.model.names import names_text
 from ringipam.model.paths import NO_PART
-from ringipam.model.peers import GONE
 from ringipam.terminal.apart import kept_apart
 from ringipam.terminal.arguments import client
 from ringipam.terminal.output import print_json, print_rows
-from ringipam.terminal.paths import Path, check_handshakes, check_paths
+from ringipam.terminal.paths import Path, check_handshakes, check_paths, other_hosts
 
 SILENT = "its daemon does not answer: see `ringipam peers`"
 
@@ -49,8 +48,8 @@ def _test(daemon: Client, *, in_tunnels: bool) -> list[Path]:
     else:
         with _leased_address(daemon) as source:
             paths = check_paths(daemon, source)
-    members = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in GONE}
-    silent = members - {path.host for path in paths} - {daemon.status()["peer"]["name"]}
+    members = other_hosts(daemon, daemon.tunnels()["hosts"] if in_tunnels else daemon.routes()["routes"])
+    silent = members.keys() - {path.host for path in paths}
     return sorted([*paths, *(Path(host, "not tested", SILENT) for host in silent)])
 
 

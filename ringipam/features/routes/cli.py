@@ -1,6 +1,7 @@
 """The command `routes`, which shows the routes to containers on other hosts, tests and removes them."""
 
 __lazy_modules__ = [
+    "msgspec.structs",
     "ringipam",
     "ringipam.features.routes.checking",
     "ringipam.features.routes.reach",
@@ -8,12 +9,16 @@ __lazy_modules__ = [
     "ringipam.kernel.netlink",
     "ringipam.kernel.routes",
     "ringipam.results",
+    "ringipam.terminal.paths",
 ]
 
 from argparse import Namespace
-from collections.abc import Mapping
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
+
+from msgspec.structs import replace
 
 from ringipam import Client
 from ringipam.errors import DaemonUnreachableError, RequestError
@@ -23,13 +28,12 @@ from ringipam.kernel import wireguard
 from ringipam.kernel.filter import iptables, nftables
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import delete_route, routes
-from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.address import Cidr, parse_address, parse_cidr
 from ringipam.model.apart import tenants_in_plan
 from ringipam.model.counts import count_text
-from ringipam.model.lease import with_helpers
+from ringipam.model.lease import Lease, with_helpers
 from ringipam.model.networks import Networks
-from ringipam.model.peers import GONE
-from ringipam.results import RouteDict, TunnelsDict
+from ringipam.results import RouteDict, TokenDict, TunnelsDict
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import (
     DAEMON,
@@ -48,6 +52,7 @@ from ringipam.terminal.output import (
     print_table,
     warn,
 )
+from ringipam.terminal.paths import other_hosts
 
 TUNNELS = (
     "`on` first tests whether all hosts shake hands with each other, and changes nothing if they do not. They need the"
@@ -113,7 +118,7 @@ def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
     status = daemon.status()
     here = status["peer"]["name"]
     ranges = [parse_cidr(whole["range"]) for whole in status["ranges"]]
-    others = {peer["name"] for peer in daemon.peers()["peers"] if peer["state"] not in GONE} - {here}
+    others = other_hosts(daemon, found["routes"])
     progress.waits_for("test packets between the containers of this host and those of the others")
     unrouted = list(map(parse_cidr, found["unrouted"]))
     shown = found["routes"] if found["mode"] == "direct" else ()
@@ -123,8 +128,24 @@ def _tests(daemon: Client, found: Mapping[str, Any]) -> list[Tested]:
     if hasattr(daemon, "networks"):  # a feature adds that method
         for network in daemon.networks().get("docker", ()):
             docker.setdefault(network["host"], {})[parse_cidr(network["subnet"])] = network["name"]
+    leases = with_helpers(daemon.leases(cluster=True))
+    if namesakes := {host: peer["name"] for host, peer in others.items() if host != peer["name"]}:
+        docker |= {host: docker.get(name, {}) for host, name in namesakes.items()}
+        leases = _with_ids(leases, namesakes, daemon.ring()["tokens"])
     routing = Routing(ranges, unrouted, problems, Networks.in_plan(plan), tenants_in_plan(plan), docker)
-    return check_hosts(here, others, with_helpers(daemon.leases(cluster=True)), routing) if others else []
+    return check_hosts(here, others, leases, routing) if others else []
+
+
+def _with_ids(leases: Iterable[Lease], namesakes: Mapping[str, str], ring: Sequence[TokenDict]) -> list[Lease]:
+    """A lease has only its host's name. If two hosts have that name, the owner of the address shows which one."""
+    owners = {parse_address(token["first"]): token["owner"] for token in ring}
+    starts = sorted(owners)
+
+    def host_of(lease: Lease) -> str:
+        owner = owners[starts[bisect_right(starts, lease.at) - 1]]
+        return owner if namesakes.get(owner) == lease.host else lease.host
+
+    return [replace(lease, host=host_of(lease)) for lease in leases]
 
 
 def _way(shown: RouteDict) -> str:

@@ -4,10 +4,9 @@ As in a router, a prefix is resolved in two steps: the ring names its host, and 
 A prefix is due if either has changed. Only due prefixes are passed on to the table (table.py).
 """
 
-from collections.abc import Callable, Iterator, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple, Protocol
 
-from ringipam.core.settings import name_of
 from ringipam.features.routes.requests import FoundRoutes, PrefixOwner
 from ringipam.model.address import Cidr, address_text
 from ringipam.model.kernel import Route
@@ -64,16 +63,18 @@ class Entries:
         self.own: set[Cidr] = set()
         """This host's prefixes. Packets to unused addresses end here, and do not go on to another router."""
         self.others: dict[Cidr, PrefixOwner] = {}
-        self.lacking: dict[Cidr, str] = {}
-        """Prefix without a route → its peer."""
+        self.lacking: dict[Cidr, PrefixOwner] = {}
+        """Prefix without a route → its owner."""
         self.due: set[Cidr] = set()
         """The prefixes that the table has yet to hear of."""
+        self._titles: Mapping[str, str] = {}
         self._find_next_hop: FindNextHop = no_next_hop
         self._resolved: dict[tuple[str, tuple[int, ...], int], NextHop | None] = {}
         self._bridges: Sequence[tuple[Cidr, int]] | None = None
 
     def take(self, answer: FoundRoutes) -> dict[Cidr, str]:
         """Take the prefixes of an answer. Returns the other peer of each one that has changed, or ""."""
+        self._titles = answer.titles
         gone = {*self.own, *self.others} if answer.is_whole else answer.gone
         moved = dict.fromkeys((*gone, *answer.own), "")
         for prefix in moved:
@@ -106,7 +107,7 @@ class Entries:
             route = Route(prefix, *next_hop.hop) if next_hop.hop else None
             self._table.want(prefix, route, is_tunnelled=next_hop.is_tunnelled)
             if next_hop.reason:
-                self.lacking[prefix] = owner.peer
+                self.lacking[prefix] = owner
         else:
             self._table.unwant(prefix)
         self.due.discard(prefix)
@@ -116,8 +117,8 @@ class Entries:
         refused = self._table.refused
         if is_exported:
             return set() if self.own.isdisjoint(refused) else {self._name}
-        peers = {*self.lacking.values(), *(self.others[prefix].peer for prefix in refused if prefix in self.others)}
-        return set(map(name_of, peers - silent))
+        owners = [*self.lacking.values(), *(self.others[prefix] for prefix in refused if prefix in self.others)]
+        return {self._title(owner) for owner in owners if owner.peer not in silent}
 
     def of_own(self) -> Iterator[Entry]:
         return map(self._exported, sorted(self.own, key=_order) if self._bridges is not None else ())
@@ -127,7 +128,10 @@ class Entries:
             owner = self.others[prefix]
             if next_hop := self._next_hop(owner):
                 route = Route(prefix, *next_hop.hop) if next_hop.hop else None
-                yield Entry(prefix, owner.host, route, next_hop.reason)
+                yield Entry(prefix, self._title(owner), route, next_hop.reason)
+
+    def _title(self, owner: PrefixOwner) -> str:
+        return self._titles.get(owner.peer, owner.host)
 
     def _next_hop(self, owner: PrefixOwner) -> NextHop | None:
         if (key := (owner.host, owner.next_hops, owner.prefix.family)) not in self._resolved:

@@ -34,6 +34,8 @@ TunnelState = Literal["off", "trying", "on"]
 class TunnelHost(NamedTuple):
     """Another host. It is known by its peer, as two hosts may have one name."""
 
+    title: str
+    """Its name, or its peer's id if another host has that name."""
     peer: str
     address: str
     tunnel: TunnelEnd | None
@@ -77,6 +79,8 @@ class FoundRoutes(Struct, frozen=True, gc=False):
     """The addresses in the ranges that hosts have themselves."""
     silent: frozenset[str] = frozenset()
     """The peers that cannot be reached."""
+    titles: dict[str, str] = {}
+    """The peer of each host → its name, or its id if another host has that name."""
     tunnels: WantedTunnels = WantedTunnels()
     networks: Networks = Networks()
     next_hops: frozenset[int] = frozenset()
@@ -109,7 +113,7 @@ class FindRoutes(Request[FoundRoutes], frozen=True):
 
 class RouteReport(Report):
     prefix: str
-    host: Annotated[str, about("The host that has these addresses.")]
+    host: Annotated[str, about("The host that has these addresses: its name, or its id if two hosts have that name.")]
     via: Annotated[str, about("The address of that host; empty if there is none.")]
     device: str
     problem: Annotated[str, about("Why the route is missing; empty if it is installed.")]
@@ -144,7 +148,7 @@ class ReleaseTunnelAddress(Request[None], frozen=True):
 
 
 class TunnelHostReport(Report):
-    host: str
+    host: Annotated[str, about("Its name, or its id if two hosts have that name.")]
     endpoint: Annotated[str, about("Where this host sends its packets, as `ADDRESS:PORT`; empty if that is unknown.")]
     handshake_s: Annotated[int | None, about("The seconds since the last handshake; null if there was none.")]
     addresses: Annotated[list[str], about("Its own addresses in the tunnel.")]

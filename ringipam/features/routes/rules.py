@@ -209,6 +209,7 @@ class NextHops(Part):
             unrouted=tuple(prefix for span in merged(unrouted) for prefix in prefixes_of(span)),
             own_addresses=tuple(sorted(own_addresses)),
             silent=frozenset(self.members.others()).difference(self.members.in_reach()),
+            titles=self._successors.titles(),
             tunnels=tunnels._replace(places=self._places(unrouted)) if tunnels.switch else tunnels,
             networks=self._networks(self.shared),
             next_hops=frozenset(hop for member in others for hop in member.next_hops),
@@ -222,8 +223,10 @@ class NextHops(Part):
             has_heard = SWITCH in self.shared.documents or self.shared.compared or not self.members.others()
             is_known = self.members.gone(self.me) or (bool(self.possession.cluster) and has_heard)
             return WantedTunnels(is_known=is_known, is_withholding=withholds)
+        titles = self._successors.titles()
+        reachable = self.members.reachable
         hosts = tuple(
-            TunnelHost(peer, members[peer].address, tunnel_of(members[peer]), self.members.reachable(peer), former)
+            TunnelHost(titles[peer], peer, members[peer].address, tunnel_of(members[peer]), reachable(peer), former)
             for peer, former in self._successors.other_hosts().items()
         )
         return WantedTunnels(state, switch, hosts, self._places(()), is_withholding=withholds)

@@ -8,6 +8,7 @@ A name that two hosts share shows no successor. If one of them stops its daemon,
 from ringipam.core.documents.kinds import FORMER, NAMESAKES
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
+from ringipam.model.names import titles
 
 OF_SUCCESSORS = FORMER.prefix, NAMESAKES.prefix
 """The documents on which the answers depend."""
@@ -51,3 +52,7 @@ class Successors:
                 hosts[host] += (peer,)
         hosts.pop(self._me, None)
         return dict(sorted(hosts.items()))
+
+    def titles(self) -> dict[str, str]:
+        """Return what reports call the peer of each host, including this one."""
+        return titles([self._me, *self.other_hosts()])

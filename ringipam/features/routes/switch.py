@@ -36,7 +36,7 @@ from ringipam.features.routes.requests import (
 )
 from ringipam.features.routes.successors import Successors
 from ringipam.model.lease import is_tunnel_address
-from ringipam.model.names import names_text, titles
+from ringipam.model.names import names_text
 from ringipam.model.paths import ADVERTISE, against_tunnels
 
 SWITCH, ATTEMPT = TUNNELS.name("state"), TUNNELS.name("attempt")
@@ -212,7 +212,7 @@ class TunnelSwitch(Part):
         if (state, switch) != ("trying", attempt.switch):
             self._answer(NotReadyError("somebody else has switched the tunnels meanwhile: see `ringipam tunnels`"))
             return
-        hosts = titles([self.me, *self._successors.other_hosts()])
+        hosts = self._successors.titles()
         said = {hosts[member.peer]: tunnel_of(member) for member in self.members.present() if member.peer in hosts}
         ends = {host: tunnel for host, tunnel in sorted(said.items()) if tunnel and tunnel.switch == switch}
         problems = [f"{host} has no tunnel ({end.problem})" for host, end in ends.items() if end.problem]

@@ -8,7 +8,6 @@ way.
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from ringipam.core.settings import name_of
 from ringipam.features.routes.requests import TunnelHost, TunnelHostReport
 from ringipam.features.routes.tunnel_peers import Peers
 from ringipam.model.address import address_text
@@ -64,7 +63,7 @@ class Health(NamedTuple):
         reasons: dict[str, list[str]] = {}
         for host in self.silent():
             if host.is_reachable and not self.is_new(host):
-                reasons.setdefault(self.why_not(host), []).append(name_of(host.peer))
+                reasons.setdefault(self.why_not(host), []).append(host.title)
         for why, names in reasons.items():
             yield f"no tunnel leads to {names_text(names)}: {why}"
 
@@ -74,7 +73,7 @@ class Health(NamedTuple):
         contact = self.peers.contacts.get(key)
         heard_s = contact.heard_s if contact else None
         return TunnelHostReport(
-            host=name_of(host.peer),
+            host=host.title,
             endpoint=str(peer.endpoint) if peer and peer.endpoint else "",
             handshake_s=None if heard_s is None else round(self.now_s - heard_s),
             addresses=list(map(address_text, host.tunnel.addresses if host.tunnel else ())),
