@@ -277,7 +277,8 @@ class NextHops(Part):
             known = [at[:2] for at in strays]
             if member.peer != self.me:  # packets for containers of this host never leave it
                 known += [(lease.at, lease.at + 1) for piece in within for lease in self.holders.leases_within(*piece)]
-            strays += [Stretch(*piece, member.peer) for piece in difference(within, known)]
+            host = self._successors.host_of(member.peer)
+            strays += [Stretch(*piece, host) for piece in difference(within, known)]
         local = [pool.subnet.range for pool in self.pools.special.values() if pool.announce]
         local += [network.range for network in self._lans.shared_networks if whole.range.covers(network.range)]
         local += [*self._of_groups(), *self._lans.on_link(self._lans.of_devices()), *self.pools.retired]

@@ -134,6 +134,19 @@ def test_the_ranges_of_a_former_peer_lead_to_the_same_host() -> None:
     assert found(solo).others == (PrefixOwner(parse_cidr("10.0.0.8/29"), "b", (HOP,), new),)
 
 
+def test_the_strays_of_a_former_peer_lead_to_the_same_host() -> None:
+    """Only the new peer has a tunnel."""
+    former, new = "b.0000000000b1", "b.0000000000b2"
+    solo = Solo("10.0.0.0/28")
+    solo.link(new)
+    solo.link(C)
+    owned = Segment(ip("10.0.0.0"), ip("10.0.0.16"), Claim(0, 9, C, C))
+    stray = Range(ip("10.0.0.5"), ip("10.0.0.6"))
+    solo.receive(new, Rumour(1, (owned,), (Member(former, "b:1", 9, Health.DEAD, (), strays=(stray,)),)))
+
+    assert {str(owner.prefix): owner.peer for owner in found(solo).others} == {"10.0.0.0/28": C, "10.0.0.5/32": new}
+
+
 def test_no_route_leads_to_the_host_that_only_keeps_the_lease_of_a_user_of_another_ring() -> None:
     """It would take the packets for the holder in the ring that stays, such as the answers of its DHCP server."""
     world, lease = two_rings()
