@@ -6,6 +6,8 @@ from ringipam.model.address import Cidr, enclosing
 
 PROTOCOL = 201
 """Marks our routes: `ip route show proto 201`. No routing daemon uses this number."""
+OF_GUESTS = 203
+"""Marks the routes to guests: `ip route show proto 203`."""
 BY_HAND = 4
 """Routes of the kernel and of operators have protocol numbers up to this one."""
 METRIC = 6783

@@ -6,7 +6,7 @@ It knows nothing of the ring. The core decides what a path means for the ranges 
 from collections.abc import Collection, Iterable, Sequence
 
 from ringipam.model.address import parse_cidr
-from ringipam.model.kernel import INSIDE, PROTOCOL, Link, Present, Route
+from ringipam.model.kernel import INSIDE, OF_GUESTS, PROTOCOL, Link, Present, Route
 from ringipam.model.prefixes import OtherPath
 
 SHORTEST = {4: 8, 6: 16}
@@ -35,7 +35,7 @@ def is_path(route: Route) -> bool:
     """Whether a route tells of a network. A default route does not, nor does a route to a single address."""
     prefix = route.destination
     is_network = SHORTEST[prefix.family] <= prefix.prefix_len < prefix.bits and prefix.start not in LINK_LOCAL
-    return is_network and route.protocol != PROTOCOL and route.protocol not in OF_ROUTING_DAEMONS
+    return is_network and route.protocol not in (PROTOCOL, OF_GUESTS) and route.protocol not in OF_ROUTING_DAEMONS
 
 
 def _inner(found: Sequence[Link]) -> set[int]:

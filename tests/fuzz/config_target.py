@@ -13,12 +13,13 @@ from dataclasses import fields
 from pathlib import Path
 from unittest.mock import patch
 
+from ringipam.node.hostroutes import overlaps
+
 from ringipam.cli import main
 from ringipam.core.durable import Stored
 from ringipam.model.config import Config
 from ringipam.model.forming import parse_init
 from ringipam.model.hostport import parse_endpoint
-from ringipam.node.hostroutes import overlaps
 from ringipam.node.identity import initial_changes, settings
 
 FILE = "config.toml"

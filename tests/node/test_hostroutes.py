@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable, Iterator
 
 import pytest
+from ringipam.node.hostroutes import overlaps
 
 from ringipam.kernel.links import add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
@@ -11,7 +12,6 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, put_route
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.config import Config
-from ringipam.node.hostroutes import overlaps
 
 pytestmark = pytest.mark.root
 

@@ -16,6 +16,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 from daemons import until_async
+from ringipam.node.hostroutes import Overlap
 
 import ringipam
 from ringipam import Config, Node, open_node
@@ -25,7 +26,6 @@ from ringipam.model.address import Range, parse_cidr
 from ringipam.node import node as node_module
 from ringipam.node.disk import Disk
 from ringipam.node.environment import Environment
-from ringipam.node.hostroutes import Overlap
 from ringipam.node.store.store import Store
 from ringipam.server.questions import default_subnets, ranges
 

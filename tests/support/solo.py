@@ -145,6 +145,7 @@ class Solo(Answering):
         observer: bool = False,
         listens_at: str = "",
         incarnation: int = 1,
+        has_documents: bool = False,
     ) -> list[Effect]:
         """Link `peer` and let it greet, by default as a member of the same ring."""
         link = self._links[peer] = len(self._links) + 1
@@ -153,7 +154,10 @@ class Solo(Answering):
         ranges = tuple(map(parse_cidr, (address_range or self.address_range).split()))
         address = listens_at or f"{peer}:6783"
         hello = Hello(PROTOCOL_MIN, PROTOCOL_MAX, peer, ranges, said, address, incarnation, observer, 1)
-        return self.step(Received(link, hello))
+        effects = self.step(Received(link, hello))
+        if not has_documents:  # a newcomer would wait for them
+            self.peer.shared.has_joined = False
+        return effects
 
     def unlink(self, peer: str) -> list[Effect]:
         """Break the link with `peer`."""

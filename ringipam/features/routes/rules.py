@@ -33,7 +33,7 @@ FOLLOWED = TUNNELS.prefix, ADDED.prefix, ROUTED.prefix, NETWORKS.prefix, *OF_SUC
 def add_parts(peer: Peer, stored: Stored) -> None:
     unused = UnusedRanges(peer.state)
     lans = Lans(peer.state)
-    NextHops(peer.state, Strays(peer.state, peer.disputes, lans), lans, unused)
+    NextHops(peer.state, Strays(peer.state, peer.disputes, lans, unused), lans, unused)
     TunnelSwitch(peer)
 
 

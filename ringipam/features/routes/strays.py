@@ -11,9 +11,10 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import override
 
+from ringipam.api.host import NoteGuest
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.documents.told import may_tell, tell, told, told_version
-from ringipam.core.part import Part
+from ringipam.core.part import Part, Verbs
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
@@ -21,8 +22,16 @@ from ringipam.core.unleased.prefixes import read_prefixes
 from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.errors import RequestError
 from ringipam.features.routes.lans import Lans
+from ringipam.features.routes.unused import UnusedRanges
 from ringipam.model.address import Cidr, Range
-from ringipam.model.lease import BLOCK, CONTAINER, Lease, is_gateway_id, is_tunnel_address
+from ringipam.model.lease import (
+    GUEST,
+    STATIC,
+    Lease,
+    is_gateway_id,
+    is_of_containers,
+    is_tunnel_address,
+)
 
 KIND = "yields"
 CHECK_MS = 5_000
@@ -30,11 +39,12 @@ CHECK_MS = 5_000
 
 
 class Strays(Part):
-    def __init__(self, state: State, disputes: Disputes, lans: Lans) -> None:
+    def __init__(self, state: State, disputes: Disputes, lans: Lans, unused: UnusedRanges) -> None:
         super().__init__(state)
         self._state = state
         self._disputes = disputes
         self._lans = lans
+        self._unused = unused
         self._of_plan: list[Range] = []
         self._in_foreign: dict[Cidr, list[Range]] = {}
         self._leased_for: object = None
@@ -43,6 +53,19 @@ class Strays(Part):
         self._yielded_for: object = None
         self._checking = self.timers.new(self._check, CHECK_MS, slows=True)
         self.shared.on_news.append(lambda _: self.enter())
+
+    @override
+    def verbs(self) -> Verbs:
+        return {NoteGuest: self._note_guest}
+
+    def _note_guest(self, request: int, verb: NoteGuest) -> None:
+        for lease in filter(None, map(self.leases.by_number.get, verb.numbers)):
+            if lease.class_ == STATIC and not lease.is_of_guest:
+                self.table.relabel(lease.changed({GUEST: "1"}))
+                self._leased_for = None
+                self.publish(self.members.me.next_hops)
+                self._unused.note_leases()
+        self.effects.reply(request, None)
 
     @override
     def enter(self) -> None:
@@ -123,8 +146,3 @@ class Strays(Part):
 
     def _within(self, spans: Iterable[Range]) -> Iterator[Lease]:
         return (lease for span in spans for lease in self.holders.leases_within(*span))
-
-
-def is_of_containers(lease: Lease) -> bool:
-    """Whether something behind this host has the address. The containers in a block may have no leases."""
-    return lease.class_ in (CONTAINER, BLOCK)

@@ -1,7 +1,7 @@
 """Keeps an added range without routes until something behind a host has an address there.
 
 The range may be a network of devices behind a router, which an import or a pool is about to record. Routes would cut
-the hosts off from it meanwhile. The first host with a container or a block there writes the document
+the hosts off from it meanwhile. The first host with a container, guest or block there writes the document
 `routed/CIDR`, which stays. A claim may record a device, so it starts no routes. `range use` does.
 """
 
@@ -15,8 +15,8 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError
-from ringipam.features.routes.strays import is_of_containers
 from ringipam.model.address import Cidr
+from ringipam.model.lease import is_of_containers
 
 CHECK_MS = 5_000
 """How often a host looks for leases if nobody asks it for routes."""

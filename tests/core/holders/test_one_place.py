@@ -114,11 +114,11 @@ def test_no_feature_judges_by_possession_or_conflicts() -> None:
 DECIDING = ("core/holders/", "core/ownership/", "core/plan/", "core/unleased/")
 READ_EXCLUSIONS = {
     "node/identity.py": "passes `--exclude` to the core",
-    "node/hostroutes.py": "warns of routes",
-    "features/by_routes/host.py": "passes `--exclude` to `exclusions`",
+    "features/by_routes/host.py": "passes the exclusions of all hosts to `exclusions`",
     "features/routes/rules.py": "leaves them out of routes",
+    "features/routes/lans.py": "says where the exclusions of pools lie",
+    "features/routes/strays.py": "keeps the routes of leases there",
     "features/names/catalogue.py": "counts and checks names; the core still decides about their addresses",
-    "features/networks/choosing.py": "chooses a subnet without them",
     "features/setup/installing.py": "compares two configurations",
     "features/importing/changes.py": "writes notes",
     "features/importing/rules.py": "lists them for `handback`",

@@ -9,12 +9,12 @@ from support.holders import allocate_all, apply, leased
 from support.verbs import answer, answer_or_refusal, lose_disk, refusal, restart, submit
 from support.worlds import SOON_MS, world_of
 
-from ringipam.api.cluster import Leave, RemovePeers
+from ringipam.api.cluster import Leave, RemovePeers, UsePrefix
 from ringipam.api.host import CheckGateway, GatewayAllowed, LookAround
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.core.unleased.address_reports import OWN
 from ringipam.errors import InUseError, NoSpaceError, NotReadyError, RequestError, RequestTimeoutError
-from ringipam.model.address import Range, parse_address
+from ringipam.model.address import Cidr, Range, parse_address
 from ringipam.model.forming import parse_init
 from ringipam.model.lease import ROLE, STATIC, VIA, gateway_id
 from ringipam.model.plan import Group
@@ -103,6 +103,7 @@ def test_a_named_gateway_is_not_issued_if_its_owner_stops_excluding_it() -> None
     assert answer(world, "h3", CheckGateway(address)) == GatewayAllowed(is_certain=True, must_lease=True)
 
     restart_excluding()
+    answer(world, "h1", UsePrefix(Cidr(address, 32)))
 
     assert "10.0.0.2" not in allocate_all(world, "h1")
     world.run_for(30_000)
