@@ -42,7 +42,8 @@ def of_groups(plan: Plan) -> list[tuple[str, int]]:
 def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) -> list[Range]:
     """The addresses that `host` may issue to this request, or donate for it if another host was `asked`.
 
-    Addresses of a leased block are issued by its host only, to requests that name the block or a part of it.
+    Addresses of a leased block are issued by its host only, to requests that name the block or a part of it. Those
+    of an engine's block are not issued at all.
     """
     assert host.peer is not None
     plan = read_documents(host.peer.shared.contents)
@@ -57,11 +58,13 @@ def offered(host: Host, verb: Allocate, ranges: Sequence[Cidr], *, asked: bool) 
     )
     kept = peer.state.pools.kept if isinstance(peer, Peer) else {}  # only a claim gets these, like those of groups
     blocks = [lease.block.range for lease in host.peer.leases.values() if lease.class_ == BLOCK]
+    of_engines = [lease.block.range for lease in host.peer.leases.values() if lease.returned_by]
     may_name_block = asked and verb.subnet is not None and not getattr(verb, "pool", "")
     found: list[Range] = []
     for subnet, span, avoid, *_ in sources(verb, ranges, host):
         wanted = subnet.issuable if span is None else subnet.range.intersect(span)
         others = [block for block in blocks if not (may_name_block and block.covers(subnet.range))]
+        others += of_engines
         others += [cidr.range for cidr, state in closed(host).items() if state == RETIRED or subnet == cidr]
         for pool in pools:
             named = pool.subnet.range.covers(subnet.range) and (pool.admits(host.settings.tags) or not asked)

@@ -101,6 +101,16 @@ def first_number(block: Lease) -> str:
     return block.repeats or block.lease
 
 
+def is_open(block: Lease) -> bool:
+    """Whether a request that names a block may get a new lease inside it (safety.md S42).
+
+    A container engine issues the addresses of its block without leases, and a host has all addresses of a spare block
+    on its interface. `exclude_each_other` does not ask this: release 0.7 has issued leases inside the blocks of
+    engines, and a recovery would drop them or their block.
+    """
+    return not (block.returned_by or spare_pool(block.id))
+
+
 def exclude_each_other(first: Lease, second: Lease) -> bool:
     """Whether two leases cover a common address, and must not both exist.
 
@@ -271,13 +281,12 @@ class LeaseBook:
     def in_other_blocks(self, subnet: Range) -> list[Range]:
         """The addresses of a subnet that lie in blocks, and that a request for this subnet must not get.
 
-        A block's addresses are issued only for the block itself, or for a subnet inside it. The addresses of a spare
-        block are never issued, as the host has all of them on its interface.
+        A block's addresses are issued only for the block itself, or for a subnet inside it, and only if it `is_open`.
         """
         if not self._blocks:
             return []
         over = self.block_over(subnet.start)
-        is_for_that_block = over is not None and over.block.range.covers(subnet) and not spare_pool(over.id)
+        is_for_that_block = over is not None and over.block.range.covers(subnet) and is_open(over)
         return [] if is_for_that_block else self.in_blocks(*subnet)
 
     def unavailable(self, source: Source, taken: Iterable[int] = ()) -> list[Range]:

@@ -128,6 +128,9 @@ class Obstacles:
 
     def _own_refusal(self, wanted: Range) -> Denial | str:
         possession = self._state.possession
+        block = self._state.leases.block_over(wanted.start)
+        if block is not None and block.returned_by and block.span.covers(wanted):
+            return f"a container engine issues them, in the block of {block.id}: choose another subnet"
         if possession.count_withheld(*wanted):
             return "waits until another host knows the new range or the takeover"
         if possession.awaits_round(*wanted):

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from sortedcontainers import SortedDict
 
+from ringipam.core.holders.book import is_open
 from ringipam.core.ring.intervals import difference
 from ringipam.errors import RequestError
 from ringipam.features.importing.cluster import Cluster, addresses_of, pools_of
@@ -487,7 +488,7 @@ class _Decision:
         for block in map(self._blocks.__getitem__, self._in_blocks.of(at)):
             is_named = at not in self._guessed and (entry.prefix_len or 0) >= block.prefix_len
             where = f"{shown} lies in the block {block.subnet} of {block.id} on {block.host}"
-            if block.host != self._cluster.host or lasting_class(holder):
+            if block.host != self._cluster.host or lasting_class(holder) or not is_open(block):
                 raise RequestError(where)
             if not is_named:
                 raise RequestError(f"{where}: only for a container of that block, write {shown}/{block.prefix_len}")

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from ringipam import Client
 from ringipam.api.host import NAMED_GATEWAY
 from ringipam.api.leases import LeaseList, Leases
+from ringipam.core.holders.book import is_open
 from ringipam.errors import NotReadyError, RequestError
 from ringipam.features.importing.cluster import addresses_of, pools_of
 from ringipam.features.importing.formats.hostlocal import NETWORK_NAME
@@ -14,7 +15,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import routes
 from ringipam.model.address import Cidr, Range, address_text, parse_address, parse_cidr
 from ringipam.model.attachment import NETWORK
-from ringipam.model.lease import BLOCK, CONTAINER, Lease, gateway_id, spare_pool, with_helpers
+from ringipam.model.lease import BLOCK, CONTAINER, Lease, gateway_id, with_helpers
 from ringipam.model.plan import Pool
 
 RESERVED_MAX = 65_536
@@ -201,7 +202,7 @@ def _taken(subnet: Cidr, leases: Iterable[Lease], pools: Iterable[Pool], host: s
 
 def _is_block_of(subnet: Cidr, lease: Lease, host: str) -> bool:
     """Whether containers that name a subnet on this host get addresses of this lease (S33)."""
-    return lease.class_ == BLOCK and not spare_pool(lease.id) and lease.host == host and lease.span.covers(subnet.range)
+    return lease.class_ == BLOCK and is_open(lease) and lease.host == host and lease.span.covers(subnet.range)
 
 
 def _addresses_in(name: str, subnet: Cidr, spans: Iterable[Range]) -> set[int]:

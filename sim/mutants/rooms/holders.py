@@ -1,7 +1,7 @@
 """Mutants of `core/holders`: who has an address, and when it is free again."""
 
 from ringipam.core.holders.admission import Admission
-from ringipam.core.holders.book import LeaseBook, matches, takes_place_of
+from ringipam.core.holders.book import LeaseBook, is_open, matches, takes_place_of
 from ringipam.core.holders.holders import Holders
 from ringipam.core.holders.kinds.routed import competing
 from ringipam.core.holders.release_rules import check_not_in_tunnel, check_not_lent, orphaned
@@ -310,6 +310,12 @@ TESTED = (
         "routes-ignore-members",
         "An address is chosen by routes although a member that answers has it.",
         Edit(competing, " or lease.lease in reported", ""),
+    ),
+    caught_by_tests(
+        "S42",
+        "lent-block-serves-others",
+        "A request that names the block of a container engine gets the address of one of its containers.",
+        Edit(is_open, "block.returned_by or ", ""),
     ),
     caught_by_tests(
         "S42",
