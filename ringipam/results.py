@@ -410,6 +410,8 @@ class LeasedNamesDict(TypedDict):
 
 class HeirsDict(TypedDict):
     heirs: dict[str, int]
+    adopted: NotRequired[list[LeaseDict]]
+    """Leases that stay, as the holders may be elsewhere. Absent if none do."""
 
 
 class LeftDict(TypedDict):

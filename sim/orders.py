@@ -4,7 +4,7 @@ They repeat each order until it is carried out.
 """
 
 from types import UnionType
-from typing import override
+from typing import cast, override
 
 from ringipam.api.cluster import AddRange, Leave, Rejoin, RemovePeers, Resolve
 from ringipam.api.leases import Release
@@ -12,8 +12,9 @@ from ringipam.core.peer import Peer
 from ringipam.core.rng import Rng
 from ringipam.core.settings import name_of
 from ringipam.core.wire.members import Standing
-from ringipam.errors import RingIpamError
+from ringipam.errors import RequestError, RingIpamError
 from ringipam.model.address import Cidr
+from ringipam.model.lease import BLOCK, Lease
 from sim.world.cluster import BareWorld
 from sim.world.host import Host
 from sim.world.listener import NoOrders
@@ -21,6 +22,8 @@ from sim.world.requests import Request
 
 LOOK_MS = 2_000
 TIMEOUT_MS = 15_000
+RELEASE_MS = 100
+"""How long an operator needs to release the blocks that keep a host from leaving."""
 TWIN_MS = 12_000
 """How long after healing the second of two hosts with one identity is stopped. By then they have met."""
 DECIDED_MS = 10_000
@@ -45,6 +48,7 @@ class Orders(NoOrders):
         self._open: dict[int, Request] = {}
         self._rng: Rng | None = None
         self._fenced_since: dict[str, int] = {}
+        world.listeners.append(self._release_blocks)
 
     # ── orders ───────────────────────────────────────────────────────────────────────────────────
 
@@ -91,6 +95,21 @@ class Orders(NoOrders):
     def leave(self, host: Host, then: str, *, drop_leases: bool) -> None:
         self.leaving[host.name] = then
         self._ask(host.name, Leave(TIMEOUT_MS, drop_leases))
+
+    def _release_blocks(self, request: Request) -> None:
+        """A host with blocks refuses to leave. So the operator releases those that the error names, and asks again."""
+        verb, error = request.verb, request.answer
+        is_ordered = isinstance(verb, Leave) and verb.drop_leases and request.host in self.leaving
+        if is_ordered and isinstance(error, RequestError):
+            named = map(Lease.from_json, cast("list[dict[str, object]]", error.details.get("leases", ())))
+            if blocks := [lease for lease in named if lease.class_ == BLOCK]:
+                self.world.loop.after(RELEASE_MS, self._leave_without, request.host, blocks)
+
+    def _leave_without(self, name: str, blocks: list[Lease]) -> None:
+        if self.world.hosts[name].up and name in self.leaving:
+            for block in blocks:
+                self.world.ask(name, Release(block.id, lease=block.lease))
+            self._ask(name, Leave(TIMEOUT_MS, drop_leases=True))
 
     def rejoin(self, host: Host, *, drop_leases: bool) -> None:
         """Let a host rejoin, unless a foreign ring is there: it would join the first ring that greets it."""

@@ -63,11 +63,17 @@ class Forget(Request[None], frozen=True):
 
 class HeirsReport(Report):
     heirs: dict[str, int]
+    adopted: (
+        Annotated[list[LeaseReport], about("Leases that stay, as the holders may be elsewhere. Absent if none do.")]
+        | UnsetType
+    ) = UNSET
 
 
 @served("POST /v1/leave", "leave", "admin")
 class Leave(Request[HeirsReport], frozen=True):
     """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
+
+    Claims keep their addresses, even with `drop_leases`, as their holders may be elsewhere. `adopted` lists them.
 
     It raises RequestError with the reason if the host cannot leave. If it takes longer, it raises RequestTimeoutError,
     which names the missing hosts, and continues by itself, even after a restart.

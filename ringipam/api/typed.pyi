@@ -208,6 +208,8 @@ class AsyncMethods:
     async def leave(self, drop_leases: bool = False, timeout: float = 30.0) -> results.HeirsDict:
         """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
 
+        Claims keep their addresses, even with `drop_leases`, as their holders may be elsewhere. `adopted` lists them.
+
         It raises RequestError with the reason if the host cannot leave. If it takes longer, it raises
         RequestTimeoutError, which names the missing hosts, and continues by itself, even after a restart.
 
@@ -794,6 +796,8 @@ class BlockingMethods:
 
     def leave(self, drop_leases: bool = False, timeout: float = 30.0) -> results.HeirsDict:
         """Give all ranges to other hosts and leave the ring. Returns `heirs`: how many addresses each host got.
+
+        Claims keep their addresses, even with `drop_leases`, as their holders may be elsewhere. `adopted` lists them.
 
         It raises RequestError with the reason if the host cannot leave. If it takes longer, it raises
         RequestTimeoutError, which names the missing hosts, and continues by itself, even after a restart.

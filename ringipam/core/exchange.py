@@ -42,6 +42,8 @@ class Exchange[A: Numbered]:
         self.silent = list(peers)
         """The peers that have not answered, including those that cannot be reached."""
         self.answers: dict[str, A] = {}
+        self.is_urgent = False
+        """Whether the question is repeated even if others of its kind are not."""
 
 
 class Exchanges[A: Numbered]:
@@ -90,7 +92,7 @@ class Exchanges[A: Numbered]:
             self._finish(exchange)
             return
         exchange.timer.at(min(exchange.due_ms, effects.now + REPEAT_MS))
-        if is_first or self._repeats:
+        if is_first or self._repeats or exchange.is_urgent:
             for peer in missing:
                 if peer != self._state.me:  # this host answers by itself
                     effects.send(peer, exchange.question)

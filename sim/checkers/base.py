@@ -5,7 +5,7 @@ from typing import NoReturn
 from ringipam.api.leases import AllLeased, Leased
 from ringipam.api.request import Verb
 from ringipam.core import keys
-from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta
+from ringipam.core.durable import Change, DropLease, DropMeta, PutLease, PutMeta, PutRegistration
 from ringipam.model.lease import LASTING, spare_pool
 from sim.world.cluster import BareWorld
 from sim.world.listener import WorldListener
@@ -34,6 +34,16 @@ def answers(request: Request) -> list[tuple[Verb, Leased]]:
             return list(zip(parts(request.verb), leased, strict=True))
         case _:
             return []
+
+
+def handed_over(changes: tuple[Change, ...]) -> set[str]:
+    """The numbers of the claims that a leaving host turns into adopted leases in this record.
+
+    From then on, they belong to no host, and `LeaversKeepClaims` watches them.
+    """
+    dropped = {change.lease for change in changes if type(change) is DropLease}
+    lasting = (change.registration.lease for change in changes if type(change) is PutRegistration)
+    return {lease.lease for lease in lasting if lease.adopted_from and lease.lease in dropped}
 
 
 def restores(changes: tuple[Change, ...]) -> bool:

@@ -6,6 +6,7 @@ from sim.checkers.core.durability import AcknowledgedIsDurable
 from sim.checkers.core.records import OneRecordAStep
 from sim.checkers.core.synced import DiskHoldsWhatMemoryDoes
 from sim.checkers.documents.forgetting import OnlyDeletedIsForgotten
+from sim.checkers.holders.engines import EnginesKeepTheirBlocks
 from sim.checkers.holders.lasting import LastingLeasesLast
 from sim.checkers.holders.quarantine import ReleasedAddressesRest
 from sim.checkers.holders.reached import RoutesLeadToTheContainers
@@ -37,6 +38,7 @@ from sim.checkers.plan.pools import PoolsAreRespected
 from sim.checkers.ring.laws import RingsJoinInAnyOrder
 from sim.checkers.ring.size import RingStaysSmall
 from sim.checkers.rounds.adoption import AdoptedClaimsStay
+from sim.checkers.rounds.claims import ClaimsAreCopiedFirst, LeaversKeepClaims
 from sim.checkers.rounds.ranges import NewRangesAreKnownToTwo, RangesAreAgreedOn
 from sim.checkers.rounds.takeovers import (
     EpochsAndStandingsGoOn,
@@ -71,6 +73,9 @@ def all_checkers(world: BareWorld) -> list[Checker]:
         NobodyWasToldTwice,
         LastingLeasesLast,
         AdoptedClaimsStay,
+        ClaimsAreCopiedFirst,
+        LeaversKeepClaims,
+        EnginesKeepTheirBlocks,
         PoolsAreRespected,
         OnlyDeletedIsForgotten,
         DiskHoldsWhatMemoryDoes,

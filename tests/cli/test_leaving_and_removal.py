@@ -49,7 +49,7 @@ def test_a_host_leaves_when_its_leases_are_gone_and_may_come_back(simulate: Simu
 
 
 @pytest.mark.parametrize("is_reinstalled", [False, True])
-def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_removed(
+def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_is_removed(
     simulate: Simulate, tmp_path: Path, is_reinstalled: bool
 ) -> None:
     lab = simulate(2)
@@ -62,7 +62,7 @@ def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_re
     h2.cli("claim", "printer", "10.34.0.9/24")
     lab.world.run_for(SOON_MS)
     assert "1 of 2: h1" in h2.cli("status")
-    assert "Claim it on another host" in h2.fails("leave", "--yes")[1]
+    assert "1 lease is held here: container" in h2.fails("leave", "--yes")[1]
     old = h2.peer
     h2.stop()
     lab.until("h2 is missed", lambda: h1.alive() == 0, 30)
@@ -82,6 +82,21 @@ def test_a_printer_that_was_claimed_on_a_host_is_named_when_that_leaves_or_is_re
     said = advice("--off", "--yes")
     (release,) = [line for line in said.splitlines() if "ringipam release" in line]
     assert "ringipam claim" not in said
+    assert "in use by printer" in h1.fails("claim", "other", "10.34.0.9/24")[1]
+    h1.cli(*shlex.split(release)[1:])
+    h1.cli("claim", "other", "10.34.0.9/24")
+
+
+def test_a_host_that_leaves_names_the_claims_that_stay(simulate: Simulate) -> None:
+    lab = simulate(2)
+    h1, h2 = lab.hosts
+    lab.launch_all()
+    h2.allocate("container")
+    h2.cli("claim", "printer", "10.34.0.9/24")
+
+    said = h2.cli("leave", "--drop-leases", "--yes")
+
+    (release,) = [line for line in said.splitlines() if "ringipam release" in line]
     assert "in use by printer" in h1.fails("claim", "other", "10.34.0.9/24")[1]
     h1.cli(*shlex.split(release)[1:])
     h1.cli("claim", "other", "10.34.0.9/24")

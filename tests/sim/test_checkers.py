@@ -4,11 +4,13 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from support.verbs import submit
+from support.verbs import answer, submit
+from support.worlds import world_of
 
 import sim.assembly
 import sim.runs.run
-from ringipam.api.cluster import Prime
+from ringipam.api.cluster import Leave, Prime
+from ringipam.api.leases import Allocate, AllocateBlock
 from ringipam.core.conflicts.disputes import Disputes
 from ringipam.core.durable import Change, Conflict, DropConflict, PutConflict, PutMeta
 from ringipam.core.identity.commits import CommitHistory
@@ -19,6 +21,7 @@ from ringipam.core.ownership.possession import Possession
 from ringipam.core.rounds.pledges import Pledges
 from ringipam.core.wire.space import Dispute, Disputed
 from ringipam.model.address import Range
+from ringipam.model.lease import RETURNED_BY, STATIC
 from sim.assembly import World
 from sim.checkers import Checker
 from sim.checkers.base import Violation
@@ -28,6 +31,7 @@ from sim.checkers.core.records import OneRecordAStep
 from sim.checkers.core.restarts import RisesFromEveryRecord
 from sim.checkers.core.synced import DiskHoldsWhatMemoryDoes
 from sim.checkers.documents.forgetting import OnlyDeletedIsForgotten
+from sim.checkers.holders.engines import EnginesKeepTheirBlocks
 from sim.checkers.holders.lasting import LastingLeasesLast
 from sim.checkers.holders.quarantine import ReleasedAddressesRest
 from sim.checkers.holders.reached import RoutesLeadToTheContainers
@@ -59,6 +63,7 @@ from sim.checkers.plan.pools import PoolsAreRespected
 from sim.checkers.ring.laws import RingsJoinInAnyOrder
 from sim.checkers.ring.size import RingStaysSmall
 from sim.checkers.rounds.adoption import AdoptedClaimsStay
+from sim.checkers.rounds.claims import ClaimsAreCopiedFirst, LeaversKeepClaims
 from sim.checkers.rounds.ranges import NewRangesAreKnownToTwo, RangesAreAgreedOn
 from sim.checkers.rounds.takeovers import (
     EpochsAndStandingsGoOn,
@@ -69,7 +74,7 @@ from sim.checkers.rounds.takeovers import (
 )
 from sim.checkers.standard import all_checkers
 from sim.commands.mutants import shown
-from sim.mutants import MUTANTS
+from sim.mutants import MUTANTS, applied
 from sim.plan import Plan
 from sim.runs.run import run
 
@@ -215,6 +220,33 @@ def test_a_host_that_ignores_the_address_plan_is_noticed(mutant: str) -> None:
     assert found & {"PoolsAreRespected", "AnswersFitTheQuestion"}, found
 
 
+def test_an_answer_to_a_claim_before_its_copy_is_noticed() -> None:
+    with applied("claims-answered-before-their-copy"):
+        world = world_of(3)
+        world.run_for(10_000)
+
+        with pytest.raises(Violation, match=ClaimsAreCopiedFirst.__name__):
+            answer(world, "h1", Allocate("printer", None, 5_000, STATIC))
+
+
+def test_a_leaver_that_frees_a_claim_is_noticed() -> None:
+    with applied("leaver-frees-its-claims"):
+        world = world_of(3)
+        answer(world, "h1", Allocate("printer", None, 5_000, STATIC))
+
+        with pytest.raises(Violation, match=LeaversKeepClaims.__name__):
+            answer(world, "h1", Leave(5_000, drop_leases=True))
+
+
+def test_a_lease_in_the_block_of_an_engine_is_noticed() -> None:
+    with applied("lent-block-serves-others"):
+        world = world_of(1)
+        block = answer(world, "h1", AllocateBlock("podman:web", 28, None, 5_000, {RETURNED_BY: "remove"})).lease
+
+        with pytest.raises(Violation, match=EnginesKeepTheirBlocks.__name__):
+            answer(world, "h1", Allocate("vm", block.block, 5_000))
+
+
 def test_what_a_claim_leaves_of_a_conflict_is_no_new_one() -> None:
     world = World(hosts=1)
     host, checker = world.hosts["h1"], NobodyIsContested(world)
@@ -246,5 +278,6 @@ def test_ranges_of_a_host_with_few_free_addresses_are_allowed_for(whole: str, st
 def test_no_checker_is_left_out() -> None:
     kinds = {type(checker) for checker in all_checkers(World(hosts=0))} | {RisesFromEveryRecord}
     kinds -= {LastingLeasesLast, PoolsAreRespected, OnlyDeletedIsForgotten}  # they have tests of their own
+    kinds -= {ClaimsAreCopiedFirst, EnginesKeepTheirBlocks, LeaversKeepClaims}  # these too
 
     assert {checker for _, checker in PAIRS} | {checker for *_, checker in PLANTED} == kinds

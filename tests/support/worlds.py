@@ -60,11 +60,12 @@ def filled(world: World, *hosts: str) -> None:
                 break
 
 
-def with_old_host(address_range: str = "10.0.0.0/24") -> World:
+def with_old_host(address_range: str = "10.0.0.0/24", copies: int = 0) -> World:
     """Three hosts in a line, of which h3 runs the release before. It has no link with h1."""
     dial, core = {"h1": ["h2"], "h2": ["h1", "h3"], "h3": ["h2"]}, released(ARCHIVE)
     world = World(
         hosts=3,
+        copies=copies,
         address_range=address_range,
         init="consensus=3",
         dial=dial.__getitem__,

@@ -11,10 +11,11 @@ finding/ looks for the items, and names the states in which they wait (finding/i
 and delays.py words the time-outs. A waiting request is tried again after each change that may help.
 
 The leases of one request are stored in one record, all or none. A caller that has gone gets no lease (safety.md S18). A
-lasting lease is not answered before other hosts have confirmed it (lasting/answers.py, S29).
+lasting lease is not answered before other hosts have confirmed it (lasting/answers.py, S29). A claim waits for one
+copy (recovery/answers.py, S45).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import override
 
 from msgspec import Struct
@@ -36,6 +37,7 @@ from ringipam.core.ownership.demand import Demand
 from ringipam.core.ownership.search import Searches
 from ringipam.core.part import Part, Verbs
 from ringipam.core.state import State
+from ringipam.core.unwired import never
 from ringipam.core.waiting import Waiting
 from ringipam.errors import RequestError, RingIpamError
 from ringipam.model.lease import LASTING, lasting_class
@@ -79,6 +81,8 @@ class Allocator(Part):
         self._delays = Delays(state, election, searches, obstacles, lasting)
         self.requests: Waiting[_Pending] = Waiting(state, self._timeout, self._stop_searches)
         self._retrying = self.timers.new(self._retry_searches)
+        self.hold_until_copied: Callable[[int, Leased | AllLeased, int], bool] = never
+        """Takes a request, its answer and its deadline. Returns True if it answers the request later."""
 
     @override
     def verbs(self) -> Verbs:
@@ -162,7 +166,7 @@ class Allocator(Part):
             self._lasting_answers.answer(request, answer, pending.due_ms, notes, is_claim=is_claim)
         elif isinstance(answer, AllLeased) and any(leased.lease.class_ in LASTING for leased in answer.leased):
             self._lasting_answers.answer_all(request, answer, pending.due_ms)
-        else:
+        elif not (isinstance(answer, Leased | AllLeased) and self.hold_until_copied(request, answer, pending.due_ms)):
             self.effects.reply(request, answer)
         return True
 

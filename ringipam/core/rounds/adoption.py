@@ -9,6 +9,8 @@ takeover, so their addresses are never free:
 A single address becomes the lasting lease of a device, which every host can take over or release. No lasting lease may
 lie in a block (S33). So a block and the claims inside it become leases of the coordinator.
 
+A host that leaves does the same with its own single addresses, before it gives anything away (S45).
+
 A replica can be old, and then brings back a lease that has ended. That only wastes an address. An adopted lease must
 never replace a lease that a remaining member has.
 """
@@ -18,6 +20,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from ringipam.core.documents.kinds import FORMER
+from ringipam.core.holders.admission import Admission
 from ringipam.core.holders.book import clashes, without_replaced
 from ringipam.core.part import Part
 from ringipam.core.ring.intervals import Intervals, difference
@@ -34,6 +37,7 @@ class Adoption(Part):
     def __init__(self, state: State) -> None:
         super().__init__(state)
         self._replicas = state.replicas
+        self._rules = Admission(state)
 
     def copied(self, targets: Sequence[str]) -> list[Lease]:
         """The leases to adopt that this host has in its replicas, by address.
@@ -94,8 +98,7 @@ class Adoption(Part):
         return was_shared or clashes(lease, self.holders.held(*lease.span))
 
     def _begin(self, copied: Lease) -> None:
-        # No runtime here may release it, and it has no routes of its own any more.
-        lease = copied.changed({VIA: "", TICKET: "", ALSO_ON: ""})
+        lease = _detached(copied)
         if lease.class_ == BLOCK or self.leases.block_over(lease.at) or not self.settings.copies:
             class_ = BLOCK if lease.class_ == BLOCK else STATIC
             self.table.begin(replace(lease, class_=class_, host=self.settings.name))
@@ -106,8 +109,31 @@ class Adoption(Part):
         claim = self.possession.ring.at(lease.at)
         self.table.begin_lasting(Registration(lease.at, claim, number, replace(lease, class_=DEVICE), held=True))
 
+    def would_adopt(self, lease: Lease) -> bool:
+        """Whether the removal of this host would adopt one of its leases. Then leaving must not end it either (S45)."""
+        owner = self.possession.ring.at(lease.at).owner
+        is_own = owner == self.me or owner in self.former.peers
+        return is_own and self.settings.copies > 0 and outlives_host(lease)
+
+    def hand_over(self) -> bool:
+        """Turn the single leases that must outlive this host into adopted ones. Returns whether there were any.
+
+        A lease stays as it is while this host does not possess its address, or a block lies around it.
+        """
+        singles = (lease for lease in self.leases if lease.class_ != BLOCK and self.would_adopt(lease))
+        ready = list(filter(self._rules.may_share, singles))
+        for lease in ready:
+            adopted = _detached(lease).changed({ADOPTED: self.settings.name})
+            self.table.share(replace(adopted, class_=DEVICE))
+        return bool(ready)
+
     def adopted_from(self, peers: Iterable[str]) -> list[Lease]:
         """The adopted leases of the hosts of these peers, as far as this host has them, by address."""
         hosts = set(map(name_of, peers))
         found = (lease for lease in (*self.leases, *self.register.held_within()) if lease.adopted_from in hosts)
         return sorted(found, key=lambda lease: lease.at)
+
+
+def _detached(lease: Lease) -> Lease:
+    """No runtime may release an adopted lease, and it has no routes of its own any more."""
+    return lease.changed({VIA: "", TICKET: "", ALSO_ON: ""})

@@ -6,6 +6,9 @@ A member confirms that it grants the leaver nothing more, and reports what the l
 that are still on their way. The leaver must never give anything away before all members have confirmed, or give away an
 address that is still in use. After a restart, it continues by itself.
 
+The leaver ends no lease that its removal would adopt, such as a printer's claim (S45). A single address becomes a
+lasting lease, which all members store before they confirm. A block cannot, so a host with a block refuses to leave.
+
 Both sides of the protocol are here (docs/design/rounds.md, "Leaving and removal"; safety.md S11).
 """
 
@@ -14,7 +17,10 @@ from dataclasses import dataclass, field
 from itertools import chain, islice
 from typing import override
 
+from msgspec import UNSET
+
 from ringipam.api.cluster import HeirsReport, Leave
+from ringipam.api.leases import LeaseReport
 from ringipam.core.documents.kinds import BY_OPERATORS, PLAN
 from ringipam.core.exchange import REPEAT_MS
 from ringipam.core.gossip.antientropy import compare_members, compare_register
@@ -28,6 +34,7 @@ from ringipam.core.part import Messages, Part, Verbs
 from ringipam.core.recovery.claims_after_reboot import ClaimsAfterReboot
 from ringipam.core.ring.intervals import difference
 from ringipam.core.ring.shares import divide_among_heirs
+from ringipam.core.rounds.adoption import Adoption
 from ringipam.core.rounds.pledges import Pledges
 from ringipam.core.rounds.rounds import Rounds
 from ringipam.core.settings import name_of
@@ -45,6 +52,7 @@ from ringipam.model.lease import (
     IN_DETAILS_MAX,
     STATIC,
     Lease,
+    as_claimed,
     for_details,
     holder_text,
     is_configured_spare,
@@ -63,6 +71,7 @@ CLAIMED = (
     ". If a device goes on using a claimed address, such as the address of {}, exclude the address in the address plan"
     " before the release. Claim it on another host afterwards"
 )
+"""For a claim that cannot outlive its host, as with `--copies 0`."""
 PODS = (
     "pods of DaemonSets stay after a drain, so never use --drop-leases while this node runs. Instead, `kubectl drain`"
     " the node, switch it off, and run `ringipam remove-peer {} --off` on another node"
@@ -87,6 +96,12 @@ class _Departure:
     heirs: dict[str, int] = field(default_factory=dict)
     """Heir → how many addresses it was given."""
 
+    def ask_all_again(self) -> None:
+        """Void all confirmations, as they do not cover a new lasting lease. An heir would issue its address."""
+        self.number += 1
+        self.first = self.number
+        self.needed.clear()
+
 
 class Leaving(Part):
     def __init__(
@@ -103,6 +118,7 @@ class Leaving(Part):
         self._releases = releases
         self._lasting = lasting
         self._after_reboot = after_reboot
+        self._adoption = Adoption(state)
         self._has_warned = False
         """Whether a request was refused because of holders from another ring.
 
@@ -137,7 +153,7 @@ class Leaving(Part):
         self._check(verb)
         self._requests.add(request, verb, verb.timeout_ms)
         if self._departure is None or verb.drop_leases:
-            for lease in list(self.leases):
+            for lease in self._ending():
                 if not is_on_an_interface(lease):
                     self._releases.drop(lease)
         if self._departure is None:
@@ -145,6 +161,14 @@ class Leaving(Part):
             self.effects.log("warning", "leaving the ring: all ranges go to heirs")
             self._departure = self._new_departure()
         self._ask_again()
+
+    def _ending(self) -> list[Lease]:
+        """The leases that end when this host leaves."""
+        return [lease for lease in self.leases if not self._adoption.would_adopt(lease)]
+
+    def _staying(self) -> list[Lease]:
+        """The leases that must outlive this host, and are not lasting yet."""
+        return list(filter(self._adoption.would_adopt, self.leases))
 
     @property
     def has_left(self) -> bool:
@@ -175,8 +199,9 @@ class Leaving(Part):
             raise RequestError("addresses are in doubt here: see `ringipam conflicts`, and resolve them first")
         check_not_lent(self.leases)
         self._check_lasting(verb)
+        _check_no_blocks(self._staying(), name_of(self.me))
         if not verb.drop_leases and self._departure is None:
-            check_no_holders(self.leases, name_of(self.me))
+            check_no_holders(self._ending(), name_of(self.me))
 
     def _check_recovered(self) -> None:
         """Raise an error if leases are lost, or may still come back (S27). Their addresses would go to heirs."""
@@ -239,6 +264,8 @@ class Leaving(Part):
             return "the DHCP server of this host to stop"
         if (lease := self._restored()) is not None:
             return f"the release of {with_address(lease)}, whose lease came back from a copy: stop its holder first"
+        if staying := self._staying():
+            return f"this host to own {with_address(staying[0])}: if it has lost its disk, remove its old peer"
         missing = []
         for peer in self._missing(departure):
             away_s = self.members.unreachable_s(peer, self.effects.now)
@@ -264,7 +291,9 @@ class Leaving(Part):
 
     def _restored(self) -> Lease | None:
         """A lease that came back after this host began to leave (S27). Its address must not go to an heir."""
-        return next((lease for lease in self.leases if _is_used(lease) and self.ranges.of(lease.at) is not None), None)
+        blocks = (lease for lease in self._staying() if lease.class_ == BLOCK)
+        used = (lease for lease in self._ending() if _is_used(lease) and self.ranges.of(lease.at) is not None)
+        return next(chain(blocks, used), None)
 
     def _owned(self) -> list[Range]:
         return self.possession.ring.ranges_of(self.me)
@@ -278,9 +307,11 @@ class Leaving(Part):
             self._asking.stop()
             self._requests.answer_all(FencedError(f"this host cannot leave any more: {self.history.fenced}"))
             return
+        if self._adoption.hand_over():
+            departure.ask_all_again()
         if any(map(is_on_an_interface, self.leases)) or self.holders.machines.dhcp.get(self.me):
             return  # the daemon is about to end these leases and its DHCP server
-        if self._restored() is not None:
+        if self._restored() is not None or self._staying():
             return
         # A member that has not confirmed may still grant this peer something. So nothing is given away before all have.
         if not self._missing(departure):
@@ -362,7 +393,8 @@ class Leaving(Part):
         for peer in self.members.others():
             self.effects.send(peer, LeaveNotice(departure.number, self.members.me, ()))
         heirs = {name_of(peer): size for peer, size in sorted(departure.heirs.items())}
-        self._requests.answer_all(HeirsReport(heirs))
+        adopted = [LeaseReport.of(as_claimed(lease)) for lease in self._adoption.adopted_from([self.me])]
+        self._requests.answer_all(HeirsReport(heirs, adopted or UNSET))
 
     # ── the others ───────────────────────────────────────────────────────────────────────────────
 
@@ -388,6 +420,18 @@ class Leaving(Part):
         hashes = self.register.whole, self.shared.hash_of(BY_OPERATORS, leaver)
         self.effects.send(
             leaver, LeaveConfirmed(depart.number, tuple(seen[:SEGMENTS_MAX]), is_willing, members, *hashes)
+        )
+
+
+def _check_no_blocks(staying: Iterable[Lease], host: str) -> None:
+    """Raise an error for a block that must outlive a host that is to leave. No lasting lease may be a block (S33)."""
+    if blocks := [lease for lease in staying if lease.class_ == BLOCK]:
+        named = ", ".join(map(with_address, blocks[:LEASES_NAMED]))
+        raise RequestError(
+            f"{count_text(len(blocks), 'block', 'blocks')} may be in use elsewhere, and cannot go to an heir: {named}."
+            " If nothing uses a block, run `ringipam release ID ADDRESS`. To keep it, switch this host off, and run"
+            f" `ringipam remove-peer {host} --off` on another host",
+            leases=for_details(blocks),
         )
 
 

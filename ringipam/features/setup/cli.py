@@ -132,7 +132,7 @@ def add_commands(commands: Commands) -> None:
         "leave the ring, stop the service, and remove what `setup` made",
         _uninstall,
         flag("--no-leave", "stay a member of the ring: this host keeps its ranges and its routes"),
-        flag("--drop-leases", "release all leases, as their containers are gone"),
+        flag("--drop-leases", "release the leases of containers, as they are gone; claims stay"),
         flag("--delete-data", f"also delete {SYSTEM_DATA}"),
         YES,
         dry_run,

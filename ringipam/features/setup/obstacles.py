@@ -7,7 +7,7 @@ from ringipam import Client
 from ringipam.core.holders.release_rules import check_not_lent
 from ringipam.core.rounds.leaving import check_no_holders
 from ringipam.errors import RequestError
-from ringipam.model.lease import LASTING, SETUP, Lease, with_helpers
+from ringipam.model.lease import BLOCK, LASTING, SETUP, Lease, outlives_host, with_helpers
 
 
 class Obstacles:
@@ -56,5 +56,6 @@ class Obstacles:
 
 
 def _must_be_released(lease: Lease) -> bool:
-    """`uninstall` releases the first address, the ring keeps lasting leases, and a lent block has its own advice."""
-    return lease.id != SETUP and lease.class_ not in LASTING and not lease.returned_by
+    """`uninstall` releases the first address, the ring keeps claims, and a lent block has its own advice."""
+    is_kept = lease.class_ in LASTING or (lease.class_ != BLOCK and outlives_host(lease))
+    return not (lease.id == SETUP or is_kept or lease.returned_by)

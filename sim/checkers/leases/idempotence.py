@@ -7,7 +7,7 @@ from ringipam.core.durable import Change, DropLease, PutLease
 from ringipam.core.events import Effect, Event
 from ringipam.model.address import family_of
 from ringipam.model.lease import Lease
-from sim.checkers.base import Checker, containers
+from sim.checkers.base import Checker, containers, handed_over
 from sim.world.cluster import BareWorld
 from sim.world.host import Host
 from sim.world.requests import Request, frees, releases
@@ -30,6 +30,11 @@ class SameAnswerAgain(Checker):
             for key, lease in list(self._returned.items()):
                 if key[0] == request.host and frees(request.verb, lease):
                     del self._returned[key]
+
+    @override
+    def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
+        if numbers := handed_over(changes):
+            self._returned = {key: lease for key, lease in self._returned.items() if lease.lease not in numbers}
 
     @override
     def wiped(self, host: Host) -> None:

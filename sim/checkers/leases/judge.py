@@ -7,7 +7,7 @@ from ringipam.core.durable import Change, PutRound
 from ringipam.core.events import Effect, Event
 from ringipam.model.address import address_text
 from ringipam.model.lease import Lease
-from sim.checkers.base import Checker, containers
+from sim.checkers.base import Checker, containers, handed_over
 from sim.world.cluster import BareWorld
 from sim.world.host import Host
 from sim.world.network import TAIL_MS
@@ -44,6 +44,8 @@ class NobodyWasToldTwice(Checker):
     @override
     def changed(self, host: Host, event: Event | None, effects: list[Effect], changes: tuple[Change, ...]) -> None:
         """A takeover ends the leases of dead hosts, as an operator has confirmed that they are off."""
+        if numbers := handed_over(changes):
+            self._held = {address: held for address, held in self._held.items() if held.lease not in numbers}
         for change in changes:
             if isinstance(change, PutRound) and change.round.done:
                 gone = {other.name for other in self.world.hosts.values() if not other.wanted}

@@ -1,13 +1,16 @@
 """Addresses that are requested together are leased in one record or not at all, even over crashes."""
 
+from collections import Counter
 from typing import override
 
 from ringipam.api.leases import AllLeased, AllocateAll
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event, Reply
+from ringipam.model.lease import outlives_host
 from sim.checkers.base import Checker
 from sim.world.cluster import BareWorld
 from sim.world.host import Host
+from sim.world.requests import parts
 
 
 class NothingIsHalfDone(Checker):
@@ -17,6 +20,7 @@ class NothingIsHalfDone(Checker):
         super().__init__(world)
         self._known: dict[str, set[str]] = {}  # host → its current leases and some former ones
         self._new: dict[str, list[frozenset[str]]] = {}  # host → leases made together that may not be durable yet
+        self._held: list[set[str]] = []  # the new leases of each record whose answer waits for a copy (safety.md S45)
 
     @override
     def restarted(self, host: Host) -> None:
@@ -45,14 +49,28 @@ class NothingIsHalfDone(Checker):
                 leased = effect.answer.leased
                 verb = self.world.requests[effect.request].verb
                 made = frozenset(part.lease.lease for part in leased if part.new)
-                if not isinstance(verb, AllocateAll) or len(leased) != len(verb.requests) or not made <= numbers:
+                is_one_record = any(made <= record for record in (numbers, *self._held))
+                if not isinstance(verb, AllocateAll) or len(leased) != len(verb.requests) or not is_one_record:
                     self.fail(f"{host.name} answers {verb} with {effect.answer}, and leased {sorted(numbers)}")
-                if made:
+                if made & numbers:
                     complete |= made
                     self._new.setdefault(host.name, []).append(made)
         for lease in new:
-            if lease.lease not in complete and self._only_together(host.name, lease.id):
+            if lease.lease in complete or not self._only_together(host.name, lease.id):
+                continue
+            if not self._awaits_copy(host, lease.id):
                 self.fail(f"{host.name} leases {lease.address} to {lease.id}, who asked for several addresses or none")
+            self._held.append(numbers)
+
+    def _awaits_copy(self, host: Host, holder: str) -> bool:
+        """Whether a request of this id has all its leases, and one of them is a claim."""
+        assert host.peer is not None
+        for verb in self.world.asked_for(host.name, holder):
+            wanted = Counter(getattr(part, "id", "") for part in parts(verb))
+            leases = [lease for lease in host.peer.leases.values() if lease.id in wanted]
+            if wanted <= Counter(lease.id for lease in leases) and any(map(outlives_host, leases)):
+                return True
+        return False
 
     def _only_together(self, host: str, holder: str) -> bool:
         """Whether all pending requests for this id are for several addresses."""

@@ -1,5 +1,6 @@
 """Mutants of `core/recovery`: replicas, and the leases of a lost disk."""
 
+from ringipam.core.recovery.answers import HeldAnswers
 from ringipam.core.recovery.claims_after_reboot import ClaimsAfterReboot
 from ringipam.core.recovery.recovery import Recovery
 from ringipam.core.recovery.replica_merge import ReplicaMerge
@@ -191,5 +192,29 @@ TESTED = (
         "replica-deleted-between-rounds",
         "The first round of a removal deletes the replicas.",
         Edit(Replication._delete_departed, "if peer not in self.possession.ring.owners():", "if True:"),
+    ),
+    caught_by_tests(
+        "S45",
+        "claims-answered-before-their-copy",
+        "A claim is answered before any replica has it.",
+        Edit(HeldAnswers.hold, "if not self.members.in_reach():", "if True:"),
+    ),
+    caught_by_tests(
+        "S45",
+        "repeated-claim-answered-at-once",
+        "A repeated claim is answered while its lease is still on its way to the replicas.",
+        Edit(Replication._is_copied, " and number not in copy.sent", ""),
+    ),
+    caught_by_tests(
+        "S45",
+        "released-claim-is-told",
+        "A claim that has waited for its copy is answered with a lease that has ended.",
+        Edit(HeldAnswers._outcome, "in leases_of(held.answer):", "in ():"),
+    ),
+    caught_by_tests(
+        "S45",
+        "replicas-forget-a-leavers-claims",
+        "The replicas drop the claims of a leaving host before any member has the lasting leases.",
+        Edit(Replication._continue, " or self._hands_over()", ""),
     ),
 )

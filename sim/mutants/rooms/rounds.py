@@ -456,4 +456,22 @@ TESTED = (
         "Members delete their replicas before they have the adopted leases.",
         Edit(Outcomes._tell, "if lease.adopted_from", "if False"),
     ),
+    caught_by_tests(
+        "S45",
+        "leaver-frees-its-claims",
+        "A host that leaves ends its claims like the leases of containers.",
+        Edit(Adoption.would_adopt, "outlives_host(lease)", "False"),
+    ),
+    caught_by_tests(
+        "S45",
+        "leaver-does-not-wait-for-its-claims",
+        "A host leaves while it does not own the address of a claim yet.",
+        Edit(Leaving._advance, " or self._staying()", ""),
+    ),
+    caught_by_tests(
+        "S45",
+        "early-confirmations-cover-late-claims",
+        "A confirmation counts although a claim has become lasting since.",
+        Edit(Leaving._advance, "departure.ask_all_again()", "pass"),
+    ),
 )

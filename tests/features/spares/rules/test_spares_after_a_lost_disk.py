@@ -215,7 +215,7 @@ def test_a_spare_address_that_was_given_up_in_the_last_second_does_not_come_back
         world.drop_next(CopyLeases)
     for configured in ({first.at, surplus.at}, {first.at}):
         answer(world, "h2", KeepSpares(frozenset(configured)))
-    lease_for(world, "h2", ClaimAddress("container", surplus.at, 27, 5_000))
+    lease_for(world, "h2", ClaimAddress("container", surplus.at, 27, 5_000, class_="container"))
     world.crash("h2")
 
     world.run_for(SOON_MS)
