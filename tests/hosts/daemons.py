@@ -8,9 +8,11 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
+from difflib import unified_diff
 from http.client import HTTPConnection
 from pathlib import Path
+from pprint import pformat
 from typing import Any, Protocol
 
 import trio
@@ -68,6 +70,20 @@ def until(what: str, condition: Callable[[], Any], timeout_s: float = 20.0) -> A
         time.sleep(pause_s)
         pause_s = min(1.25 * pause_s, LONGEST_PAUSE_S)
     raise AssertionError(f"not within {timeout_s} s: {what}")
+
+
+def until_equal(read: Callable[[], Any], expected: Any, timeout_s: float = 20.0) -> None:
+    """Wait until `read` returns the expected value, or fail with the difference. The value may change again later."""
+    last = None
+
+    def is_equal() -> bool:
+        nonlocal last
+        last = read()
+        return bool(last == expected)
+
+    with suppress(AssertionError):
+        until("it is as expected", is_equal, timeout_s)
+    assert last == expected, "\n".join(unified_diff(pformat(expected).splitlines(), pformat(last).splitlines()))
 
 
 def halt(process: subprocess.Popen) -> None:

@@ -5,7 +5,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from ipaddress import ip_address, ip_network
 from pathlib import Path
@@ -43,7 +43,7 @@ from ringipam.model.lease import TUNNEL
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "releases"))
 
-from daemons import until, warnings
+from daemons import until, until_equal, warnings
 
 pytestmark = [pytest.mark.long, *MARKS]
 
@@ -222,9 +222,7 @@ def test_a_connection_outlasts_both_switches_and_nothing_is_left(ring: Ring) -> 
 
     assert direct.count(SECRET) > 0
     assert tunnelled.count(SECRET) == 0
-    with suppress(AssertionError):
-        until("the firewalls are as before", lambda: rules() == before, WAIT_S)
-    assert rules() == before
+    until_equal(rules, before, WAIT_S)
 
 
 def test_a_hosts_own_connections_to_remote_containers_end_with_an_error(ring: Ring) -> None:

@@ -1,7 +1,6 @@
 """A host without networks pays nothing for the feature."""
 
 import sys
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,7 @@ from docker_boxes import MARKS, Host, docker_hosts, ringipam, start, view
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "releases"))
 
-from daemons import until
+from daemons import until, until_equal
 
 pytestmark = [pytest.mark.long, *MARKS]
 SHOP = "10.32.16.0/24"
@@ -44,12 +43,7 @@ def test_without_networks_a_host_has_the_rules_routes_and_bridges_that_it_has_wi
         before = {ROUTES_AND_BRIDGES: lines(h2, ROUTES_AND_BRIDGES)}
 
         def check() -> None:
-            def now() -> dict[str, list[str]]:
-                return {script: lines(h2, script) for script in before}
-
-            with suppress(AssertionError):  # the next line shows the difference
-                until("all is as before", lambda: now() == before, WAIT_S)
-            assert now() == before
+            until_equal(lambda: {script: lines(h2, script) for script in before}, before, WAIT_S)
 
         def start_afresh(more: str = "") -> None:
             ringipam(h2, "routes", "--remove")
