@@ -8,10 +8,11 @@ import itertools
 import json
 import os
 import signal
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -308,6 +309,12 @@ def rings_equal(hosts: Sequence[Host]) -> bool:
 def leases_of(host: Host) -> list[dict[str, Any]]:
     leases: list[dict[str, Any]] = host.view("leases")["leases"]
     return leases
+
+
+def copied_to(host: Host) -> dict[str, str]:
+    """Holder → address, for the leases of other hosts that this host has on its disk."""
+    with closing(sqlite3.connect(f"file:{host.data / 'ringipam.db'}?mode=ro", uri=True)) as data:
+        return dict(data.execute("SELECT id, address FROM copies"))
 
 
 def assert_no_address_twice(hosts: Sequence[Host]) -> int:

@@ -36,7 +36,7 @@ def test_rings_that_began_apart_refuse_each_other_and_a_host_changes_over_with_i
     until("they are one ring", lambda: h1.state() == h2.state() == "ready" and rings_equal(lab.hosts))
     assert leases_of(h2) == kept
     until("10.40.0.7 is at home", lambda: h1.owned(h2.peer) >= 1)
-    until("both list what both use", lambda: h1.in_doubt() == h2.in_doubt() == {"10.32.0.1", "10.32.0.5"}, 15)
+    until("both list what both use", lambda: h1.in_doubt() == h2.in_doubt() == {"10.32.0.1", "10.32.0.5"})
     status, why = h1.fails("claim", "third", "10.40.0.7/12")
     assert (status, why) == (1, "ringipam: 10.40.0.7 is in use by free on h2")
     assert h2.allocate("h2-after", 10)

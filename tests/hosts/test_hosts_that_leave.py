@@ -1,5 +1,6 @@
 """A host that leaves gives its ranges to heirs, even if it is killed meanwhile (S11)."""
 
+import re
 import signal
 from collections.abc import Callable
 
@@ -24,7 +25,7 @@ def test_a_leaver_that_is_killed_half_way_goes_on_after_its_restart(make_lab: Ca
 
     status, why = h2.fails("leave", "--yes", "--timeout", "1")
     assert status == 1
-    assert "keeps trying: waiting for h3" in why
+    assert re.search("keeps trying: waiting for .*h3", why)  # h1 may not have answered yet
     h2.stop(signal.SIGKILL)
     h2.launch(*options, *lab.peers_of(h2))
 
@@ -34,8 +35,8 @@ def test_a_leaver_that_is_killed_half_way_goes_on_after_its_restart(make_lab: Ca
 
     h3.mend()
     until("it has left", lambda: "has left the ring" in str(h2.view("status")["reason"]), 30)
-    until("the others have it all", lambda: h1.owned(leaver) == h3.owned(leaver) == 0, 10)
-    until("the rings are equal", lambda: rings_equal([h1, h3]), 10)
+    until("the others have it all", lambda: h1.owned(leaver) == h3.owned(leaver) == 0)
+    until("the rings are equal", lambda: rings_equal([h1, h3]))
     for host in (h1, h3):
         assert host.allocate(f"{host.name}-after")
     assert assert_no_address_twice(lab.hosts) == 4

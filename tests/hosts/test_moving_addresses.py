@@ -3,14 +3,14 @@
 import json
 import socket
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 
 import pytest
 import trio
-from daemons import until
+from daemons import until, until_async
 from lab import Host, Lab, run
 
 from ringipam.host.announcements import ANNOUNCED_S, Announcements
@@ -214,20 +214,16 @@ def test_a_host_hears_who_else_claims_its_addresses_and_nothing_else(machines: l
     assert host.call(partial(trio.run, hear)) == Claimed(host.device, address, other.mac)
 
 
-async def first_claims(listening: Machine, address: int) -> list[Claimed]:
-    """Wait until a machine hears an announcement of the address, for at most 20 s."""
-    claims = []
-
-    async def listen() -> None:
-        listener = Listener(claims.append)
-        listener.watch([(listening.device, address)])
-        with trio.move_on_after(20):
-            async with running(listener.run):
-                while not claims:
-                    await trio.sleep(0.1)
-
-    await trio.to_thread.run_sync(listening.call, partial(trio.run, listen))
-    return claims
+@asynccontextmanager
+async def expecting(listening: Machine, claiming: Machine, address: int, after_s: float) -> AsyncIterator[None]:
+    """Fail unless a machine hears an announcement of the address, `after_s` or more after the block began."""
+    heard_s: dict[Claimed, float] = {}
+    listener = listening.call(partial(Listener, lambda claim: heard_s.update({claim: now_s()})))
+    listener.watch([(listening.device, address)])
+    async with running(listener.run):
+        from_s = now_s() + after_s
+        yield
+        await until_async(lambda: heard_s.get(Claimed(listening.device, address, claiming.mac), 0.0) >= from_s)
 
 
 def test_an_address_that_ended_in_a_pause_is_announced_for_seconds(machines: list[Machine]) -> None:
@@ -235,21 +231,17 @@ def test_an_address_that_ended_in_a_pause_is_announced_for_seconds(machines: lis
     host, other, _ = machines
     place = Interface(host.device, *parse_interface("192.168.77.100/24"))
     put_address(host.netlink, *place, 60)
-    claims = []
 
     async def pause_and_go_on() -> None:
         announcements = Announcements(None)
         async with running(announcements.run):
             announcements.put(place, now_s() + 1)
             await trio.sleep(ANNOUNCED_S[-1] + 1)
-            announcements.put(place, now_s() + 60)
-            announcements.repeat()  # the other hosts are back
-            await trio.sleep(0.3)
-            claims.extend(await first_claims(other, place.address))
+            async with expecting(other, host, place.address, after_s=0.3):
+                announcements.put(place, now_s() + 60)
+                announcements.repeat()  # the other hosts are back
 
     host.call(partial(trio.run, pause_and_go_on))
-
-    assert claims[:1] == [Claimed(other.device, place.address, host.mac)]
 
 
 def test_an_address_is_announced_for_seconds_when_the_other_hosts_are_back(machines: list[Machine]) -> None:
@@ -257,40 +249,32 @@ def test_an_address_is_announced_for_seconds_when_the_other_hosts_are_back(machi
     host, other, _ = machines
     place = Interface(host.device, *parse_interface("192.168.77.100/24"))
     put_address(host.netlink, *place, 60)
-    claims = []
 
     async def meet_again() -> None:
         announcements = Announcements(None)
         async with running(announcements.run):
             announcements.put(place, now_s() + 60)
             await trio.sleep(ANNOUNCED_S[-1] + 1)
-            announcements.repeat()
-            await trio.sleep(0.3)
-            claims.extend(await first_claims(other, place.address))
+            async with expecting(other, host, place.address, after_s=0.3):
+                announcements.repeat()
 
     host.call(partial(trio.run, meet_again))
-
-    assert claims[:1] == [Claimed(other.device, place.address, host.mac)]
 
 
 def test_an_address_is_announced_again_after_its_rival_has_gone(machines: list[Machine]) -> None:
     host, rival, client = machines
     address, prefix_len = parse_interface("192.168.77.100/24")
     put_address(host.netlink, host.device, address, prefix_len, 60)
-    claims = []
 
     async def outlast_the_rival() -> None:
         announcements = Announcements(None)
         async with running(announcements.run):
             announcements.put(Interface(host.device, address, prefix_len), now_s() + 60)
             await trio.sleep(ANNOUNCED_S[-1] + 1)
-            await trio.to_thread.run_sync(announce, rival, "192.168.77.100")
-            await trio.sleep(0.5)  # the host defends the address at once
-            claims.extend(await first_claims(client, address))
+            async with expecting(client, host, address, after_s=0.5):  # it also defends the address at once
+                await trio.to_thread.run_sync(announce, rival, "192.168.77.100")
 
     host.call(partial(trio.run, outlast_the_rival))
-
-    assert claims[:1] == [Claimed(client.device, address, host.mac)]
 
 
 def test_a_busy_daemon_misses_no_answer_to_a_search(machines: list[Machine]) -> None:

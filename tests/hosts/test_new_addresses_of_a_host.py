@@ -23,6 +23,7 @@ def test_the_address_of_a_new_bridge_is_not_issued_to_the_first_container_behind
         run(*host.inside, "ip", "link", "add", "net", "type", "bridge")
         time.sleep(0.1)
         run(*host.inside, "ip", "address", "add", "10.32.0.1/28", "dev", "net")
+        assert host.state() == "ready"  # the daemon has run since, so no request can overtake the kernel's notice
 
         assert host.cli("allocate", "c1", "--subnet", "10.32.0.0/28").strip() == "10.32.0.2/28"
 
@@ -38,12 +39,12 @@ def test_searches_go_on_while_the_host_gets_one_address_after_the_other(tmp_path
         host.cli("prime")
         until("the hosts know each other", lambda: host.alive() == 1)
         host.allocate("first")
-        adding = "for n in $(seq 100); do ip address add 172.30.0.$n/32 dev services; sleep 0.1; done"
+        adding = "for n in $(seq 250); do ip address add 172.30.0.$n/32 dev services; sleep 0.1; done"
 
         with subprocess.Popen([*host.inside, "sh", "-c", adding]) as adder:
             try:
                 run(*host.inside, "ip", "address", "add", "10.99.1.1/32", "dev", "services")
-                asked = {"id": "c1", "subnet": "10.99.1.0/24", "timeout_s": 6}
+                asked = {"id": "c1", "subnet": "10.99.1.0/24", "timeout_s": 14}  # below SILENT_MS
                 status, answer = host.http("POST", "/v1/leases", json.dumps(asked))
             finally:
                 adder.kill()

@@ -2,14 +2,12 @@
 
 import shutil
 import signal
-import sqlite3
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 
 import pytest
 from daemons import until
-from lab import Host, Lab, assert_no_address_twice, fill, leases_of
+from lab import Host, Lab, assert_no_address_twice, copied_to, fill, leases_of
 
 pytestmark = [pytest.mark.beyond_ci, pytest.mark.root]
 
@@ -68,11 +66,6 @@ def test_a_release_does_not_send_the_operator_to_another_container_whose_id_is_t
 
     assert status == 1
     assert "run this command there" not in said
-
-
-def copied_to(host: Host) -> dict[str, str]:
-    with closing(sqlite3.connect(f"file:{host.data / 'ringipam.db'}?mode=ro", uri=True)) as data:
-        return dict(data.execute("SELECT id, address FROM copies"))
 
 
 def addresses(host: Host) -> dict[str, str]:

@@ -213,7 +213,8 @@ def test_a_range_that_contains_the_tickets_leaves_them_alone(tmp_path: Path) -> 
         plan.write_text(f'[pool.edge]\ncidr = "10.60.0.0/25"\nunique_by = "routes"\nsettle = {LEARN_S + 1}\n')
         host.cli("apply", str(plan), "--yes")
 
-        assert host.cli("allocate", "web", "--pool", "edge", "--timeout", "1").startswith("10.60.0.")
+        one_try = "--timeout", str(LEARN_S)
+        assert host.cli("allocate", "web", "--pool", "edge", *one_try).startswith("10.60.0.")
 
 
 def test_a_trial_with_the_same_range_leaves_the_routes_of_the_running_daemon_alone(tmp_path: Path) -> None:

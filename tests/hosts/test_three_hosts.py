@@ -50,9 +50,8 @@ def test_many_containers_on_each_of_three_hosts_get_their_address_before_they_ru
 
 
 @BOTH_FAMILIES
-def test_cut_off_hosts_go_on_and_become_one_system_again_within_10_seconds(
-    make_lab: Callable[..., Lab], iprange: str
-) -> None:
+def test_cut_off_hosts_go_on_and_become_one_system_again(make_lab: Callable[..., Lab], iprange: str) -> None:
+    """The simulator checks how soon (`ConvergesInTime`)."""
     lab = three(make_lab, iprange)
     for host in lab.hosts:
         for number in range(5):
@@ -70,7 +69,7 @@ def test_cut_off_hosts_go_on_and_become_one_system_again_within_10_seconds(
     for host in lab.hosts:
         host.mend()
 
-    until("the three rings are identical", lambda: all_alive(lab.hosts) and rings_equal(lab.hosts), 10)
+    until("the three rings are identical", lambda: all_alive(lab.hosts) and rings_equal(lab.hosts))
     assert assert_no_address_twice(lab.hosts) == 3 * 13
     assert {len(leases_of(host)) for host in lab.hosts} == {13}
     tokens = lab.hosts[0].view("ring")["tokens"]

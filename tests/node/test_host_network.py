@@ -11,6 +11,7 @@ from socket import create_connection, create_server
 
 import pytest
 import trio
+from daemons import until_async
 
 from ringipam.features.routes.observers import KernelNetwork
 from ringipam.features.routes.ways import own_next_hops
@@ -19,7 +20,7 @@ from ringipam.host.upkeep import running
 from ringipam.kernel.addresses import VIRTUAL, AddressTable, Interface, Present, add_address, preceding
 from ringipam.kernel.filter import iptables, nftables
 from ringipam.kernel.filter.opening import Opening
-from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
+from ringipam.kernel.links import add_bridge, add_veth, index_of, is_running, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.model.address import parse_address, parse_cidr
@@ -118,8 +119,9 @@ async def beside_another_user(other: str) -> AsyncIterator[tuple[Announcements, 
         set_up(there, "eth0")
         add_address(there, "eth0", "192.0.2.7/24")
         announcements = Announcements(AddressTable(netlink, changes))
-        async with running(announcements.run):
-            await trio.sleep(1.5)  # until the link runs
+        async with running() as nursery:
+            await nursery.start(announcements.run)
+            await until_async(lambda: all(is_running(end, index_of(end, "eth0")) for end in (netlink, there)))
             yield announcements, Interface(index_of(netlink, "eth0"), parse_address("192.0.2.7"), 24)
 
 

@@ -12,7 +12,7 @@ from threading import Barrier
 
 import pytest
 from daemons import answer, stopped, until, warnings
-from lab import RINGIPAM, Host, Lab, leases_of, run
+from lab import RINGIPAM, Host, Lab, copied_to, leases_of, run
 from routingdaemons import Daemons
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.skipif(shutil.which("bird") is None, reason="needs bird")]
@@ -40,8 +40,6 @@ unique_by = "routes"
 settle = 3
 """
 """Tests allocate only from `edge`, where hosts choose at random. An address that a test names lies in another pool."""
-COPIED_S = 3.0
-"""By then, other hosts have a copy of each lease."""
 EACH = 20
 """Addresses for each host. Together they take half of the pool, so many choose the same."""
 
@@ -150,18 +148,18 @@ def test_a_container_is_reached_although_ptp_adds_a_route_of_its_own(site: Site)
 
     run(*first.inside, "ip", "route", "add", address, "dev", "br0", "scope", "host")  # as the CNI plugin ptp does
 
-    time.sleep(COPIED_S)
-    until("other hosts have a route to it", lambda: address in site.routed(second), 15)
+    time.sleep(3)  # time for the daemon to do something wrong
+    until("other hosts have a route to it", lambda: address in site.routed(second))
     run(*first.inside, "ip", "route", "del", address, "dev", "br0", "scope", "host")
     first.cli("release", "c1")
-    until("it is free again", lambda: address not in site.routed(second), 15)
+    until("it is free again", lambda: address not in site.routed(second))
 
 
 def test_the_route_that_ptp_adds_for_an_ipv6_address_is_passed_on(site: Site) -> None:
     first, second, _ = site.hosts
     run(*first.inside, "ip", "route", "add", "fd60::8", "dev", "br0")
 
-    until("other hosts have a route to it", lambda: run(*second.inside, "ip", "-6", "route", "show", "fd60::8"), 15)
+    until("other hosts have a route to it", lambda: run(*second.inside, "ip", "-6", "route", "show", "fd60::8"))
 
     run(*first.inside, "ip", "route", "del", "fd60::8", "dev", "br0")
 
@@ -231,11 +229,11 @@ def test_after_a_restart_a_host_takes_its_addresses_again_unless_another_one_has
 
 
 def test_a_host_that_has_lost_its_data_and_its_socket_keeps_the_addresses_of_its_containers(site: Site) -> None:
-    first, _, host = site.hosts
+    first, second, host = site.hosts
     kept = allocate(host, "kept")
     until("another host knows the route", lambda: kept in site.routed(first))
-    until("two hosts have a copy of the lease", lambda: len(host.view("status")["copies"]["hosts"]) == 2)
-    time.sleep(COPIED_S)
+    until("two hosts have all its leases", lambda: len(host.view("status")["copies"]["hosts"]) == 2)
+    until("they have this one too", lambda: copied_to(first).get("kept") == copied_to(second).get("kept") == kept)
     former = "{name}.{uid}".format(**host.view("status")["peer"])
 
     host.stop(signal.SIGKILL)

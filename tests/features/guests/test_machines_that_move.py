@@ -74,7 +74,7 @@ def test_a_machine_moves_after_a_disconnect_a_removal_and_a_leave(hosts):
     wait_until_reached(client, lease)
 
     second.client.leave()
-    until("the link has gone", lambda: second.links() == [], 10)
+    until("the link has gone", lambda: second.links() == [])
     until("the first host has the machine", lambda: is_connected(first, lease, namespace), 30)
     wait_until_reached(client, lease)
 

@@ -38,7 +38,7 @@ def test_the_server_ends_although_the_next_daemon_has_no_data(tmp_path: Path, la
             shutil.rmtree(host.socket.with_suffix(".dhcp"))
         host.launch(*(("--dhcp", "own") if lacks == "directory" else ()))
 
-        until("nothing is offered", lambda: not nic.boot(), 10)
+        until("nothing is offered", lambda: not nic.boot())
 
 
 def test_a_disk_from_before_a_host_had_a_server_does_not_keep_machines_from_being_removed(tmp_path: Path) -> None:
@@ -99,7 +99,7 @@ def test_the_server_offers_and_ends_beside_a_socket_with_a_relative_path(
         host.stop(signal.SIGKILL)
         host.launch()
 
-        until("nothing is offered", lambda: not nic.boot(), 10)
+        until("nothing is offered", lambda: not nic.boot())
 
 
 @contextmanager

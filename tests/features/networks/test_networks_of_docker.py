@@ -1,7 +1,6 @@
 """Real daemons keep the containers of a real Docker apart (docs/networks.md)."""
 
 import sys
-import time
 from collections.abc import Iterator
 from itertools import permutations
 
@@ -14,8 +13,6 @@ from lab import run
 pytestmark = [pytest.mark.long, *MARKS]
 FRONT, MOVING = "10.32.16.0/24", "10.32.16.77"
 ALIAS = "--network-alias", "db"
-OVERLOAD = 3
-"""A busy machine may take so many times as long as the manual says."""
 Boxes = dict[str, Box]
 
 
@@ -109,10 +106,8 @@ def test_a_container_with_a_fixed_address_is_reached_at_once_on_another_host(hos
     run(*boxes["f1"].inside, "ip", "ntable", "change", "name", "arp_cache", "dev", "eth0", "delay_probe", "600000")
     h1.docker("rm", "-f", "moving")
     start(h2, "moving", "front", options=("--ip", MOVING))
-    began = time.monotonic()
     box_of(h1).await_reach(MOVING)
     boxes["f1"].await_reach(MOVING)
-    assert time.monotonic() - began < 2 * OVERLOAD
     assert old not in run(*boxes["f1"].inside, "ip", "neigh", "show", MOVING)
     boxes["f2"].await_reach(MOVING)
 

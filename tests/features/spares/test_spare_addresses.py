@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from daemons import until, warnings
-from lab import Host, Lab, entering, fill, leases_of, run
+from lab import Host, Lab, copied_to, entering, fill, leases_of, run
 from support.repeating import twice
 
 from ringipam.features.virtual.host import LEFTOVER_S
@@ -283,8 +283,8 @@ def test_a_claimed_address_stays_on_its_interface_after_a_lost_disk(tmp_path: Pa
         first, host = lab.hosts
         lab.launch_all()
         host.cli("claim", "web", f"{claimed}/24")
-        until("it is copied", lambda: host.view("status")["copies"]["hosts"])
-        time.sleep(2)
+        until("it has a whole replica", lambda: host.view("status")["copies"]["hosts"])
+        until("the claim is copied", lambda: copied_to(first).get("web") == claimed)
         host.stop()
         shutil.rmtree(host.data)
         with inside(host.namespace, Netlink) as netlink:
@@ -360,6 +360,7 @@ def test_a_service_keeps_its_lease_while_its_address_has_to_stay_down(tmp_path: 
             flush(host)
 
             host.launch("--on-restart", "verify")
+            until("the address is listed", lambda: site.states(host).get(address) == "active")
             time.sleep(3)
 
             assert site.states(host).get(address) == "active"

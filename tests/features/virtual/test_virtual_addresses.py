@@ -7,6 +7,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Iterator
+from itertools import cycle
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from lab import RINGIPAM, Host, Lab, entering, run
 from support.repeating import twice
 
 from ringipam.features.virtual.collector import COLLECT_S
+from ringipam.host.announcements import ANNOUNCED_S
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_veth, index_of, set_up
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
@@ -137,8 +139,11 @@ def test_a_planned_move(site: Site) -> None:
 
 
 def test_a_client_follows_although_its_switch_drops_packets_to_everyone(site: Site) -> None:
+    """Only the first host has met the client. Nothing shows when it has told the others, so they take turns."""
     before = site.host_of(WEB)
-    target = next(host for host in site.lab.hosts if host is not before)
+    others = [host for host in site.lab.hosts if host is not before]
+    macs = {json.loads(run(*host.inside, "ip", "-j", "link", "show", "br0"))[0]["address"] for host in others}
+    turns = cycle(others)
     client = f"{site.lab.switch}-client"
     add_namespace(client)
     try:
@@ -149,14 +154,13 @@ def test_a_client_follows_although_its_switch_drops_packets_to_everyone(site: Si
             add_address(inner, "eth0", "192.168.77.240/24")
             run(*entering(client), "ping", "-c1", "-W9", WEB)
             run(*entering(site.lab.switch), *QUIET)
-            time.sleep(COLLECT_S + 1)  # the host tells the others of its new neighbour
 
-            before.cli("move", "web", target.name)
+            def follows_a_move() -> bool:
+                before.cli("move", "web", next(turns).name, check=False)  # a host may be unable for a moment
+                time.sleep(ANNOUNCED_S[-1])
+                return neighbours(inner, index_of(inner, "eth0"))[parse_address(WEB)].hex(":") in macs
 
-            (link,) = json.loads(run(*target.inside, "ip", "-j", "link", "show", "br0"))
-            device = index_of(inner, "eth0")
-            web = parse_address(WEB)
-            until("the client follows", lambda: neighbours(inner, device)[web].hex(":") == link["address"])
+            until("the client follows", follows_a_move, COLLECT_S + 30)
     finally:
         remove_namespace(client)
         before.cli("move", "web")
