@@ -87,7 +87,9 @@ ELSEWHERE = {4: parse_address("203.0.113.254"), 6: parse_address("2001:db8:ffff:
 
 HEAD = struct.Struct("=BBBBBBBBI")
 """struct rtmsg: family, two prefix lengths, TOS, table, protocol, scope, type, flags."""
-TABLE_AT, PROTOCOL_AT, TYPE_AT = 4, 5, 7
+TABLE_AT = 4
+PROTOCOL_AT = 5
+TYPE_AT = 7
 HOP = struct.Struct("=HBBi")
 """struct rtnexthop: length with its attributes, flags, weight, device."""
 

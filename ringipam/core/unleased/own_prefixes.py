@@ -43,7 +43,7 @@ class Classifier:
         for path in within:
             report = Foreign(path.prefix, path.reason, self._host, NOT_IN_WORDS.sub("?", path.device))
             if path.gateway is not None:
-                if self._leads_to_router(path.gateway):
+                if self._leads_to_router(path.gateway) and not self._is_in_block(path.prefix):
                     yield report
             elif not path.is_inner:
                 if not self._is_part_of_lan(path.prefix, cards):
@@ -57,18 +57,18 @@ class Classifier:
         state = self._state
         if not is_part(subnet, self._ranges) or subnet == state.settings.subnet:
             return False
-        block = state.leases.block_over(subnet.start)
-        is_in_block = block is not None and block.block.range.covers(subnet.range)
-        return not is_in_block and all(pool.subnet != subnet for pool in state.pools.at(subnet.start))
+        return not self._is_in_block(subnet) and all(pool.subnet != subnet for pool in state.pools.at(subnet.start))
+
+    def _is_in_block(self, prefix: Cidr) -> bool:
+        block = self._state.leases.block_over(prefix.start)
+        return block is not None and block.block.range.covers(prefix.range)
 
     def has_leases(self, subnet: Cidr) -> bool:
         return any(lease.block == subnet for lease in self._state.holders.leases_within(*subnet.range))
 
     def _leads_to_router(self, gateway: int) -> bool:
         """Without direct routes, the routers carry the packets of containers, too."""
-        state = self._state
-        is_container = state.leases.covering(gateway) is not None and not state.unleased.needed.get(gateway)
-        return state.settings.routes == "direct" and gateway not in self._members and not is_container
+        return self._state.settings.routes == "direct" and gateway not in self._members
 
     def _is_part_of_lan(self, prefix: Cidr, cards: Iterable[Cidr]) -> bool:
         """A host reaches its own macvlan containers by a route to their part of the LAN."""

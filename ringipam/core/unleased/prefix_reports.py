@@ -16,7 +16,7 @@ from ringipam.api.cluster import UsedReport, UsePrefix
 from ringipam.api.host import NoteSubnet
 from ringipam.api.views import ForeignReport
 from ringipam.core.documents.kinds import ADDED, CLOSED, COVERED, EXCLUDED, POOLS, ROUTED, TOLD, USED, Kind
-from ringipam.core.documents.told import may_tell, tell, told
+from ringipam.core.documents.told import may_tell, tell, told, told_version
 from ringipam.core.learning import OnceLearned, check_has_learned, check_has_ring
 from ringipam.core.members.election import Election
 from ringipam.core.part import Part, Verbs
@@ -43,6 +43,10 @@ class PrefixReports(Part):
         self._paths: tuple[OtherPath, ...] | None = None
         """None until the daemon has looked."""
         self._own: list[Foreign] = []
+        self._planned_bridges: set[OtherPath] = set()
+        """The bridges of pools and blocks. Such a bridge goes a moment after its pool or block, and stays ours."""
+        self._told: dict[str, list[Foreign]] = {}
+        self._told_for: object = None
         self._named: set[Cidr] = set()
         """The subnets that runtimes have named since the start."""
         self._untold: set[Cidr] = set()
@@ -138,7 +142,11 @@ class PrefixReports(Part):
         return Classifier(self._state, self._open_ranges(), self._named.union(of_members))
 
     def _lists(self) -> dict[str, list[Foreign]]:
-        return {peer: list(read_words(name_of(peer), words)) for peer, words in told(self._state, KIND).items()}
+        if self._told_for != (version := told_version(self._state, KIND)):
+            self._told_for = version
+            lists = told(self._state, KIND)
+            self._told = {peer: list(read_words(name_of(peer), words)) for peer, words in lists.items()}
+        return self._told
 
     def _declared(self, kind: Kind[str], reason: Reason) -> Iterator[Foreign]:
         documents = self.shared.of(kind)
@@ -160,7 +168,12 @@ class PrefixReports(Part):
     def _update(self) -> None:
         """Look at this host's paths anew, and tell the others what has changed."""
         classifier = self._classifier()
-        self._own = list(classifier.reports(self._paths or ()))
+        paths = self._paths or ()
+        bridges = (path for path in paths if path.reason == "bridge" and self.ranges.contain(path.prefix))
+        self._planned_bridges = {
+            path for path in bridges if path in self._planned_bridges or not classifier.is_unplanned(path.prefix)
+        }
+        self._own = list(classifier.reports([path for path in paths if path not in self._planned_bridges]))
         self._own += [Foreign(subnet, "subnet", name_of(self.me)) for subnet in sorted(self._untold, key=str)]
         if may_tell(self._state) and not self.history.unconfirmed and not self.shared.is_unread:
             with suppress(RequestError):  # there are too many documents

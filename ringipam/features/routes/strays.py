@@ -87,6 +87,8 @@ class Strays(Part):
         strays = list(merged((*carried, *self._of_plan)))
         fitting = []
         for prefix in self._owned_foreign():
+            if prefix not in self._in_foreign:
+                self._in_foreign[prefix] = [lease.span for lease in self._leases_in(prefix)]
             with_these = list(merged((*strays, *self._in_foreign[prefix])))
             if len(with_these) <= STRAYS_MAX:
                 strays = with_these
@@ -123,9 +125,7 @@ class Strays(Part):
         if at != self._leased_for:
             self._leased_for = at
             self._of_plan = list(merged(lease.span for lease in self._leases_by_plan()))
-            self._in_foreign = {
-                prefix: [lease.span for lease in self._leases_in(prefix)] for prefix in self.pools.foreign.of_devices
-            }
+            self._in_foreign = {}
 
     def _leases_by_plan(self) -> Iterator[Lease]:
         """The holders here that are retired, among devices, or excluded by a pool or by this host."""

@@ -23,13 +23,13 @@ TESTED = (
         "pools",
         "pools-are-open-to-all",
         "A request that names no pool gets an address of one.",
-        Edit(Pools._closed_in, "pool.subnet.range.covers(subnet) and", "True and"),
+        Edit(Pools._closed_by_plan, "pool.subnet.range.covers(subnet) and", "True and"),
     ),
     caught_by_tests(
         "pools",
         "issues-unmanaged-addresses",
         "A host issues addresses of a pool that is managed by hand, or that the pool excludes.",
-        Edit(Pools._closed_in, "spans += pool.never_issued if open_ else", "spans += () if open_ else"),
+        Edit(Pools._closed_by_plan, "spans += pool.never_issued if open_ else", "spans += () if open_ else"),
     ),
     caught_by_tests(
         "pools",

@@ -235,11 +235,15 @@ def test_a_subnet_that_a_runtime_names_is_avoided_and_its_bridge_is_never_foreig
     assert address(world, owner_of_lan(world), "plain") not in LAN.range
 
 
-def test_the_bridge_of_a_leased_block_is_not_foreign() -> None:
+def test_the_bridge_of_a_leased_block_is_not_foreign_even_if_it_goes_after_the_block() -> None:
     world = ring()
     block = answer(world, "h2", AllocateBlock("net", 28, None, 5_000)).lease.block
 
-    sees(world, "h2", OtherPath(block, "br-1", is_inner=True))
+    bridge = OtherPath(block, "br-1", is_inner=True)
+    sees(world, "h2", bridge)
+
+    answer(world, "h2", Release("net"))
+    sees(world, "h2", bridge, OtherPath(parse_cidr("198.51.100.0/24"), "eth0"))
 
     assert foreign(world, "h1") == {}
 
