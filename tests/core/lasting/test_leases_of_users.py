@@ -3,7 +3,7 @@
 from support.holders import leased
 from support.solo import ip
 from support.verbs import answer, refusal, submit, until
-from support.worlds import world_of
+from support.worlds import SOON_MS, world_of
 
 from ringipam.api.cluster import RemovePeers
 from ringipam.api.leases import Allocate, ClaimAddress, LeaseList, Leases, Release
@@ -126,6 +126,7 @@ def test_a_fenced_member_still_objects_to_an_owner_that_may_be_removed() -> None
     """h1 and h3 were removed by mistake. h2 has agreed to that, and has missed the outcome."""
     world = world_of(checked=False)
     pass_on(world, "h1")
+    world.run_for(SOON_MS)  # until the replicas have the release
     world.network.cut_between(["h1", "h3"], ["h2", "h4"])
     world.run_for(40_000)
     submit(world, "h4", RemovePeers(tuple(world.hosts[host].settings.peer for host in ("h1", "h3")), 30_000, off=True))
