@@ -15,8 +15,10 @@ from ringipam.core.ownership.possession import RECENT_MAX
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.members import Health, Member
+from ringipam.features.routes.lans import Lans
 from ringipam.features.routes.requests import FindRoutes
 from ringipam.features.routes.rules import NextHops
+from ringipam.features.routes.strays import Strays
 from ringipam.features.routes.table import BATCH
 from ringipam.features.routes.unused import UnusedRanges
 from ringipam.kernel.links import add_veth, index_of, set_up
@@ -63,7 +65,8 @@ def made_anew(solo: Solo) -> dict[Cidr, str]:
     state = copy(solo.peer.state)  # with a list of its own, so that the peer gets no further parts
     state.parts = []
     state.has_all_parts = False
-    NextHops(state, solo.peer.disputes, UnusedRanges(state)).verbs()[FindRoutes](0, FindRoutes())
+    unused, lans = UnusedRanges(state), Lans(state)
+    NextHops(state, Strays(state, solo.peer.disputes, lans, unused), lans, unused).verbs()[FindRoutes](0, FindRoutes())
     solo.submit(FindRoutes())  # carries out the effects
     return {one.prefix: one.host for one in solo.structs[0].others}
 
