@@ -16,6 +16,10 @@ class Lans(Part):
     def announced(self) -> list[Range]:
         return [pool.subnet.range for pool in self.pools.special.values() if pool.announce]
 
+    def shared_in_ranges(self) -> list[Range]:
+        """The networks of the hosts that get no routes. A network that is larger than a range is not among them."""
+        return [network.range for network in self.shared_networks if self.ranges.contain(network)]
+
     def of_devices(self) -> list[Range]:
         """The pools of devices, in which only containers get routes."""
         pools = self.pools.special.values()
@@ -33,5 +37,5 @@ class Lans(Part):
 
     def _routed(self, spans: Iterable[Range]) -> list[Range]:
         """Leave out what lies in a network of the hosts that a range covers. Containers are on the wire there."""
-        covered = [network.range for network in self.shared_networks if self.ranges.contain(network)]
+        covered = self.shared_in_ranges()
         return [span for span in spans if not any(network.covers(span) for network in covered)]

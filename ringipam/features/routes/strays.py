@@ -136,7 +136,7 @@ class Strays(Part):
 
     def _leases_in(self, prefix: Cidr) -> Iterator[Lease]:
         """A container may claim an excluded address. In the other foreign prefixes, a claim records a device."""
-        on_the_wire = [*self._lans.announced(), *(network.range for network in self._lans.shared_networks)]
+        on_the_wire = [*self._lans.announced(), *self._lans.shared_in_ranges()]
         is_excluded = not difference([prefix.range], self.pools.foreign.excluded)
         block = self.leases.block_over(prefix.start)
         for lease in (*self._within([prefix.range]), *filter(None, [block])):

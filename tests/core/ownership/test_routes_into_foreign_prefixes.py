@@ -67,6 +67,17 @@ def test_a_host_routes_nothing_into_its_own_network_and_the_others_only_to_conta
     assert not any(is_unrouted(world, host, CONTAINER_AT) for host in world.hosts)
 
 
+def test_containers_keep_their_routes_if_the_network_of_their_host_is_larger_than_the_range() -> None:
+    world = ring()
+    plug_in(world)
+    world.run_for(1_500)
+
+    answer(world, "h1", FindRoutes((ip("10.9.0.1"),), near=(parse_cidr("10.0.0.0/8"),)))
+    world.run_for(1_500)
+
+    assert [way(world, "h3", address) for address in (CONTAINER_AT, DEVICE_AT)] == ["h1", ""]
+
+
 def test_the_others_keep_their_routes_while_the_owner_has_not_told_of_its_containers() -> None:
     world = ring()
 
