@@ -16,15 +16,17 @@ OF_ROUTING_DAEMONS = frozenset({8, 10, 11, 12, 14, 15, 42, 99, 186, 187, 188, 18
 """Protocol numbers of linux/rtnetlink.h. Such a daemon brings back our own routes, which look like any others."""
 WITHOUT_CABLE = (*INSIDE, "dummy")
 """The kinds of ports by which a bridge reaches no other machine."""
+SHIMS = "macvlan", "ipvlan"
 
 
 def other_paths(routes: Collection[Route], found: Sequence[Link], addresses: Iterable[Present]) -> list[OtherPath]:
     """Return the paths among the routes of other programs, each once."""
     names = {link.number: link.name for link in found}
     inner = _inner(found) - {route.device for route in routes if route.destination.prefix_len == 0}
+    shims = {link.number for link in found if link.kind in SHIMS}
     ours = _networks_of_our_addresses(addresses)
     paths = (
-        OtherPath(route.destination, names[route.device], route.gateway, route.device in inner)
+        OtherPath(route.destination, names[route.device], route.gateway, route.device in inner, route.device in shims)
         for route in routes
         if is_path(route) and route.device in names and (route.destination, route.device) not in ours
     )

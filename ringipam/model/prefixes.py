@@ -16,6 +16,8 @@ class OtherPath(NamedTuple):
     gateway: int | None = None
     is_inner: bool = False
     """Whether the device leads only to containers or virtual machines of this host."""
+    is_shim: bool = False
+    """Whether the device is a macvlan or ipvlan, by which a host reaches its containers on the LAN."""
 
     @property
     def reason(self) -> Reason:

@@ -46,7 +46,7 @@ class Classifier:
                 if self._leads_to_router(path.gateway) and not self._is_in_block(path.prefix):
                     yield report
             elif not path.is_inner:
-                if not self._is_part_of_lan(path.prefix, cards):
+                if not (path.is_shim and self._is_part_of_lan(path.prefix, cards)):
                     yield report
             elif self.is_unplanned(path.prefix):
                 is_ours = path.prefix in self._named or self.has_leases(path.prefix)

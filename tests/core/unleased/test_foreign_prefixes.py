@@ -170,6 +170,15 @@ def test_an_exclusion_returns_while_a_host_has_the_option() -> None:
     assert foreign(world, "h3") == {str(LAN): "excluded by h2"}
 
 
+@pytest.mark.parametrize("is_shim", [False, True])
+def test_a_path_into_a_part_of_the_lan_is_foreign_unless_it_leads_to_macvlan_containers(is_shim: bool) -> None:
+    world = ring()
+
+    sees(world, "h2", OtherPath(RANGE, "eth0"), OtherPath(LAN, "dev1", is_shim=is_shim))
+
+    assert (str(LAN) in foreign(world, "h1")) != is_shim
+
+
 def test_range_use_overrules_one_prefix_until_it_is_undone() -> None:
     world, inside = ring(), parse_cidr("10.0.0.16/28")
     sees(world, "h2", OtherPath(LAN, "eth1"))
