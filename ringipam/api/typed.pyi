@@ -1045,7 +1045,8 @@ class Config(config.Config):
             ~/.local/state/ringipam.
         :param init: How the first hosts form the ring: `consensus=N`, `seed=NAME,NAME`, `observer` or `alone`. Default:
             by agreement of all `peers`, or alone if there are none.
-        :param exclude: Addresses and CIDRs that are never allocated. They can be claimed.
+        :param exclude: Addresses and CIDRs that no host of the ring allocates. They can be claimed. An exclusion
+            outlasts the option, until `use_prefix` lifts it.
         :param tags: Words that describe this host. A pool of the address plan can be for hosts with certain tags only.
         :param password_file: A file with the password that all hosts share.
         :param ca: Instead of a password: the authority that certifies all hosts.

@@ -126,7 +126,7 @@ def _other_options() -> Iterator[Argument]:
         yield argument(name, metavar, text)
     upstream = "with --dns: a name server for all other names; can be repeated (default: those that containers had)"
     yield argument("--dns-upstream", "ADDRESS[:PORT]", upstream, action="append")
-    never = "never allocated, but can be claimed; give it on every host, and after the PEERs"
+    never = "no host allocates these until `range use`, but they can be claimed; give it after the PEERs"
     yield argument("--exclude", "ADDRESS|CIDR", never, nargs="+", action="extend")
     tag = "a tag of this host, as pools can be for certain tags; can be repeated"
     yield argument("--tag", "TAG", tag, dest="tags", action="append")

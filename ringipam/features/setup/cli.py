@@ -89,7 +89,7 @@ def add_commands(commands: Commands) -> None:
         argument(
             "--exclude",
             "ADDRESS|CIDR",
-            "never allocated, but can be claimed; can be repeated. Give the same on every host",
+            "no host allocates these, but they can be claimed; can be repeated. One host is enough",
             action="append",
         ),
         argument("--subnet", "CIDR", "for requests that name none, as with `launch`"),

@@ -46,12 +46,19 @@ class Discovery:
     def role(self, timeout_s: float) -> Role:
         """Return the role of a new host. Raises RequestError if it has none that is safe."""
         if self._config.peers:
-            role = self._among_others(timeout_s)
-        else:
-            role = Role("first", self._config.ranges or self._free_range())
-            self.hear_callers(can_join=False)
-        self._dialogue.warn(ranges.overlaps(role.ranges, self._in_use()))
+            return self._among_others(timeout_s)
+        role = Role("first", self._config.ranges or self._free_range())
+        self.hear_callers(can_join=False)
         return role
+
+    def check_ranges(self, role: Role, given: Config) -> None:
+        """Compare the ranges with this host's networks. `given` has the options --exclude and --subnet."""
+        is_founder = role.kind != "join"
+        near = self._look_around(is_founder=is_founder)
+        for whole in role.ranges:
+            for note in ranges.notes(whole, near, is_founder=is_founder):
+                self._dialogue.say(f"note: {note}")
+            self._dialogue.warn(ranges.overlaps(whole, near, given, is_founder=is_founder))
 
     def _among_others(self, timeout_s: float) -> Role:
         end_s, config = time.monotonic() + timeout_s, self._config
@@ -111,11 +118,12 @@ class Discovery:
                 {"peer": answer.endpoint, "cluster": cluster, "problem": answer.problem or None, **way._asdict()}
             )
 
-    def _in_use(self) -> dict[Cidr, str]:
-        return ranges.in_use(address for peer in self._config.peers for address in addresses_of(peer))
+    def _look_around(self, *, is_founder: bool) -> ranges.Surroundings:
+        hosts = [address for peer in self._config.peers for address in addresses_of(peer)]
+        return ranges.look_around(hosts, is_founder=is_founder)
 
     def _free_range(self) -> tuple[Cidr, ...]:
-        proposed = ranges.propose(self._in_use())
+        proposed = ranges.propose(self._look_around(is_founder=True).taken)
 
         def parse(text: str) -> tuple[Cidr, ...]:
             if text:

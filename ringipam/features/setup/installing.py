@@ -251,9 +251,11 @@ class _Setup:
         discovery = Discovery(dialogue, config, password)
         role = discovery.role(options.timeout) if kept is None else self._returning(kept, config, discovery)
         try:
-            self._as_given(role.ranges)
+            given = self._as_given(role.ranges)
         except RequestError:  # its advice is for `launch`
             raise RequestError(f"--exclude or --subnet lies outside the ring's {listed(role.ranges)}") from None
+        if kept is None:
+            discovery.check_ranges(role, given)
         self._wants_tunnels = options.tunnels or (role.kind == "first" and tunnels.are_wanted(dialogue))
         dialogue.say(PLANS[role.kind].format(listed(role.ranges)))
         if not PASSWORD.exists():

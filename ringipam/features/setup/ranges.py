@@ -1,17 +1,26 @@
-"""Finds out which addresses this host's network uses, and proposes a range beside them."""
+"""Proposes a range beside this host's networks, and says what the daemon will do where a range meets them.
+
+The paths are those from which the daemon makes its table of foreign prefixes (docs/foreign-prefixes.md). So a path
+inside a range needs no advice. Only what no path reveals has to be excluded.
+"""
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
+from ringipam.core.ring.intervals import difference
 from ringipam.errors import RequestError
 from ringipam.host.strangers import NAME_SERVER
 from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import PROTOCOL, routes
+from ringipam.kernel.prefixes import read_paths
+from ringipam.kernel.routes import foreign_routes
 from ringipam.model.address import Cidr, enclosing, family_of, parse_address, parse_cidr, parse_interface
-from ringipam.model.other_paths import SHORTEST
+from ringipam.model.config import Config
+from ringipam.model.other_paths import SHORTEST, is_path
+from ringipam.model.prefixes import OtherPath
 
 SEARCHED = ("10.32.0.0/11", "10.64.0.0/10", "10.128.0.0/9", "172.16.0.0/16", "100.64.0.0/10")
 """Private networks, without the beginning of 10.0.0.0/8, where most offices and clouds are, and Docker Swarm."""
@@ -24,21 +33,28 @@ USUAL = {
 """What these programs take by default, also if they are installed later."""
 RESOLVERS = Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf")
 DOCKER = Path("/etc/docker/daemon.json")
+NAMED_MAX = 3
 
 
-def in_use(hosts: Iterable[int]) -> dict[Cidr, str]:
-    """Return the networks that this host knows of, each with who uses it. `hosts` are the addresses of other hosts."""
-    users = {_single(address): "another host" for address in hosts}
+class Surroundings(NamedTuple):
+    paths: Sequence[OtherPath]
+    users: Mapping[Cidr, str]
+    """The addresses that are in use although no path may say so, each with its user."""
+
+    @property
+    def taken(self) -> list[Cidr]:
+        return [*(path.prefix for path in self.paths), *self.users]
+
+
+def look_around(hosts: Sequence[int], *, is_founder: bool) -> Surroundings:
+    """`hosts` are the addresses of other hosts. A route through a member is no path, as it may lead to containers."""
+    with Netlink() as netlink:
+        paths = [path for path in read_paths(netlink) if path.gateway not in hosts]
+        users = dict(_older_than_the_ring(netlink, hosts)) if is_founder else {}
+    users |= {_single(address): "another host" for address in hosts}
     users |= {_single(address): "a name server" for address in _name_servers()}
     users |= dict.fromkeys(_docker_pools(), f"Docker, by {DOCKER}")
-    with Netlink() as netlink:
-        for route in routes(netlink, 0):
-            if route.protocol != PROTOCOL and route.destination.prefix_len >= SHORTEST[route.destination.family]:
-                users[route.destination] = "a route of this host"
-            if route.gateway is not None:
-                users[_single(route.gateway)] = "a router"
-        users |= {present.interface.network[0]: "a network of this host" for present in present_addresses(netlink)}
-    return users
+    return Surroundings(paths, users)
 
 
 def propose(used: Iterable[Cidr]) -> Cidr | None:
@@ -52,12 +68,64 @@ def propose(used: Iterable[Cidr]) -> Cidr | None:
     return None
 
 
-def overlaps(ranges: Iterable[Cidr], used: Mapping[Cidr, str]) -> Iterator[str]:
-    """Yield a warning for each range that overlaps something."""
-    for cidr in ranges:
-        if overlapped := [f"{network} ({who})" for network, who in used.items() if cidr.range.intersect(network.range)]:
-            others = ", ".join(overlapped[:3])
-            yield f"{cidr} overlaps {others}: choose another range, or set `exclude` on every host"
+def overlaps(whole: Cidr, near: Surroundings, given: Config, *, is_founder: bool) -> Iterator[str]:
+    """Yield the warnings about a range. `given` has the options --exclude and --subnet."""
+    if given.default_subnet is not None and _is_larger(given.default_subnet, whole):
+        return  # the range is a part of the LAN on purpose
+    around = [path for path in near.paths if path.prefix.range.covers(whole.range)]
+    cards = [path for path in around if path.reason == "card" and path.prefix != whole]
+    if is_founder and cards:
+        yield (
+            f"{whole} gets no routes, as it lies inside this host's network {_named(cards)}. If no other device has an"
+            f" address in the range, run `ringipam range use {whole}` afterwards"
+        )
+    revealed = [path.prefix.range for path in near.paths if _is_larger(whole, path.prefix)]
+    revealed += [whole.range for path in around if path.reason == "card" and path.prefix == whole]
+    users = dict(near.users)
+    if is_founder:
+        users |= {path.prefix: f"a route on {path.device}" for path in around if path.reason != "card"}
+    found = []
+    for prefix, user in users.items():
+        common = whole.range.intersect(prefix.range)
+        if common is not None and difference([common], [*revealed, *given.excluded]):
+            found.append(f"{prefix} ({user})")
+    if found:
+        others = ", ".join(found[:NAMED_MAX])
+        yield f"{whole} overlaps {others}: choose another range, or keep these addresses out with --exclude on one host"
+
+
+def notes(whole: Cidr, near: Surroundings, *, is_founder: bool) -> Iterator[str]:
+    """Say what the daemon does by itself about the paths that meet a range."""
+    if inside := [path for path in near.paths if _is_larger(whole, path.prefix)]:
+        yield f"this host reaches {_named(inside)} inside {whole}. ringipam leaves that alone"
+    if equal := [path for path in near.paths if path.prefix == whole and path.reason != "bridge"]:
+        yield f"this host reaches all of {_named(equal)} already, so it sets no routes there"
+    if not is_founder and (around := [path for path in near.paths if _is_larger(path.prefix, whole)]):
+        yield (
+            f"{whole} lies inside {_named(around)}, which blocks nothing. If devices there have addresses in the range,"
+            " keep those out with --exclude on one host"
+        )
+
+
+def _is_larger(network: Cidr, part: Cidr) -> bool:
+    return network != part and network.range.covers(part.range)
+
+
+def _named(paths: Sequence[OtherPath]) -> str:
+    more = f" and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else ""
+    return ", ".join(f"{path.prefix} ({path.device})" for path in paths[:NAMED_MAX]) + more
+
+
+def _older_than_the_ring(netlink: Netlink, hosts: Sequence[int]) -> Iterator[tuple[Cidr, str]]:
+    """Yield the routes that are no paths, as those of a routing daemon. Once there is a ring, they may be its own."""
+    for route in foreign_routes(netlink):
+        is_hidden = route.gateway in hosts or not is_path(route)
+        if is_hidden and route.destination.prefix_len >= SHORTEST[route.destination.family]:
+            yield route.destination, "a route of this host"
+        if route.gateway is not None:
+            yield _single(route.gateway), "a router"
+    for present in present_addresses(netlink):
+        yield _single(present.interface.address), "this host"
 
 
 def _single(address: int) -> Cidr:

@@ -260,7 +260,7 @@ def test_uninstall_without_a_daemon_cannot_leave_and_names_what_stays(make: Make
     assert "a dnsmasq that reads /srv/entries" in warnings
 
 
-def test_the_settings_that_all_hosts_need_hold_for_the_first_address(make: Make) -> None:
+def test_the_given_settings_hold_for_the_first_address(make: Make) -> None:
     _, (h1, h2) = make(2)
     setup = ("setup", "--password-file", "/mnt/password", "--on-restart", "verify", "--subnet", "10.9.0.0/28")
     exclude = ("--exclude", "10.9.0.0/29", "--exclude", "10.9.0.8/30")
@@ -278,6 +278,17 @@ def test_the_settings_that_all_hosts_need_hold_for_the_first_address(make: Make)
     h2.json("uninstall", "--no-leave")
     h2.json("setup", "--use-data")
     assert tomllib.loads(h2.files()[CONFIG].decode())["exclude"] == ["10.9.0.0/29", "10.9.0.8/30"]
+
+
+def test_setup_advises_to_exclude_only_what_no_path_reveals(make: Make) -> None:
+    _, (h1,) = make(1)
+    h1.shell("ip route add 10.9.1.0/24 via 192.168.77.254; ip route add 10.9.2.0/24 via 192.168.77.254 proto bird")
+    h1.shell("printf 'nameserver 10.9.1.53\\nnameserver 10.9.3.53\\n' > /etc/resolv.conf")
+
+    warnings = h1.json("setup", "--dry-run", "--iprange", "10.9.0.0/16")["warnings"]
+
+    (warning,) = (text for text in warnings if "--exclude" in text)
+    assert "overlaps 10.9.2.0/24 (a route of this host), 10.9.3.53/32 (a name server):" in warning
 
 
 @pytest.mark.feature("routes")

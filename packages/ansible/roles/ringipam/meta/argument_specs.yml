@@ -40,7 +40,7 @@ argument_specs:
         type: str
         default: ""
       ringipam_exclude:
-        description: Addresses and CIDRs that are never allocated, but can be claimed.
+        description: Addresses and CIDRs that no host of the ring allocates, but that can be claimed. One host with this variable is enough.
         type: list
         elements: str
         default: []
