@@ -107,6 +107,7 @@ PERMISSIONS = {
         POST /v1/ranges/drain
         POST /v1/ranges/restore
         POST /v1/ranges/retire
+        POST /v1/ranges/use
         POST /v1/rejoin
         GET /v1/tokens
         POST /v1/tokens
