@@ -11,6 +11,7 @@ from asking import FakeNode
 from running import Run
 
 from ringipam.api.cluster import AddRange, Leave, Rejoin, RemovePeers, Resolve
+from ringipam.api.views import ShowStatus
 from ringipam.errors import RequestError, RequestTimeoutError
 
 DANGEROUS = (
@@ -113,7 +114,7 @@ def test_leave_names_the_heirs(run: Run, book: FakeNode) -> None:
         ["host3", "4,096"],
     ]
     assert out.endswith("\nthis host has left the ring: its daemon can be stopped\n")
-    assert book.asked == [Leave(7_000, True)]
+    assert book.asked == [ShowStatus(), Leave(7_000, True)]
     assert json.loads(run("leave", "--yes", "--json").out) == {"heirs": {"host2": 4096, "host3": 4096}, "changed": True}
 
 

@@ -34,6 +34,7 @@ from ringipam.model.lease import CONTAINER, GROUP, SETUP, Lease, is_tunnel_addre
 from ringipam.model.locations import DATABASE, DHCP_NOTE, SYSTEM_DATA, SYSTEM_SOCKET
 from ringipam.model.peers import GONE
 from ringipam.node.store.inspection import inspect
+from ringipam.terminal import foreign
 from ringipam.terminal.arguments import require_yes
 from ringipam.terminal.output import print_answer
 from ringipam.terminal.progress import waits_for_daemon
@@ -180,6 +181,7 @@ def _wants_to_leave(options: Namespace, dialogue: Dialogue, obstacles: Obstacles
         return False
     with Client(SYSTEM_SOCKET) as daemon:
         obstacles.look_before_leaving(daemon, drop_leases=options.drop_leases)
+        dialogue.warn(foreign.notices(daemon))
     return True
 
 
