@@ -12,13 +12,19 @@ OUTLASTING = "excluded", "covered"
 
 
 def notices(daemon: Client, removed: Collection[str] | None = None) -> Iterator[str]:
-    """Yield a warning if only the `removed` peers report a prefix. Without `removed`, this host is about to leave.
+    """Yield a warning if only the `removed` peers report a prefix. Without `removed`, this host is about to leave."""
+    if prefixes := "; ".join(_ending(daemon, removed)):
+        yield (
+            f"these foreign prefixes end with their host's membership, and are then issued and routed: {prefixes}. If"
+            " devices stay there, give --exclude to a host that stays"
+        )
 
-    A whole range is left out, as it is foreign only for the host that reaches it.
-    """
+
+def _ending(daemon: Client, removed: Collection[str] | None) -> list[str]:
+    """A whole range is left out, as it is foreign only for the host that reaches it."""
     status = daemon.status()
     if status["state"] == "left" or not status.get("foreign"):
-        return
+        return []
     hosts = {status["peer"]["name"]} if removed is None else _hosts_that_end(daemon, removed)
     ranges = {shown["range"] for shown in status["ranges"]}
     ending = [
@@ -27,13 +33,8 @@ def notices(daemon: Client, removed: Collection[str] | None = None) -> Iterator[
         if shown["reason"] not in OUTLASTING and shown["prefix"] not in ranges and hosts.issuperset(shown["hosts"])
     ]
     if len(ending) > NAMED_MAX:
-        ending[NAMED_MAX:] = [f"`ringipam status` has {len(ending) - NAMED_MAX} more"]
-    if ending:
-        prefixes = "; ".join(ending)
-        yield (
-            f"these foreign prefixes end with their host's membership, and are then issued and routed: {prefixes}. If"
-            " devices stay there, give --exclude to a host that stays"
-        )
+        return [*ending[:NAMED_MAX], f"`ringipam status` has {len(ending) - NAMED_MAX} more"]
+    return ending
 
 
 def _hosts_that_end(daemon: Client, removed: Collection[str]) -> set[str]:

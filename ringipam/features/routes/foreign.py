@@ -103,6 +103,5 @@ class Foreign:
         if named := ", ".join(map(address_text, list(self.addresses)[:NAMED_MAX])):
             yield (
                 f"this host talks to {named}, which lies in the cluster's ranges and is no container. Routes leave"
-                " that address out until a restart. Exclude its network on all hosts if you have not done so, or"
-                " choose another range"
+                " that address out until a restart. Exclude its network, or choose another range"
             )

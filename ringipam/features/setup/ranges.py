@@ -17,7 +17,7 @@ from ringipam.kernel.addresses import present_addresses
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.prefixes import read_paths
 from ringipam.kernel.routes import foreign_routes
-from ringipam.model.address import Cidr, enclosing, family_of, parse_address, parse_cidr, parse_interface
+from ringipam.model.address import Cidr, Range, enclosing, family_of, parse_address, parse_cidr, parse_interface
 from ringipam.model.config import Config
 from ringipam.model.other_paths import SHORTEST, is_path
 from ringipam.model.prefixes import OtherPath
@@ -72,26 +72,34 @@ def overlaps(whole: Cidr, near: Surroundings, given: Config, *, is_founder: bool
     """Yield the warnings about a range. `given` has the options --exclude and --subnet."""
     if given.default_subnet is not None and _is_larger(given.default_subnet, whole):
         return  # the range is a part of the LAN on purpose
-    around = [path for path in near.paths if path.prefix.range.covers(whole.range)]
-    cards = [path for path in around if path.reason == "card" and path.prefix != whole]
+    cards = [path for path in near.paths if path.reason == "card" and _is_larger(path.prefix, whole)]
     if is_founder and cards:
         yield (
-            f"{whole} gets no routes, as it lies inside this host's network {_named(cards)}. If no other device has an"
-            f" address in the range, run `ringipam range use {whole}` afterwards"
+            f"the range {whole} gets no routes, as it is {_inside(cards)}. If no other device has an address in the"
+            f" range, run `ringipam range use {whole}`"
         )
-    revealed = [path.prefix.range for path in near.paths if _is_larger(whole, path.prefix)]
-    revealed += [whole.range for path in around if path.reason == "card" and path.prefix == whole]
+    if unnoticed := list(_unnoticed(whole, near, given.excluded, is_founder=is_founder)):
+        others = ", ".join(unnoticed[:NAMED_MAX])
+        yield f"{whole} overlaps {others}: choose another range, or keep these addresses out with --exclude on one host"
+
+
+def _unnoticed(whole: Cidr, near: Surroundings, excluded: Sequence[Range], *, is_founder: bool) -> Iterator[str]:
+    """Name the users of a range that lie neither in a foreign prefix nor in an exclusion."""
+    around = [path for path in near.paths if path.prefix.range.covers(whole.range)]
+    if any(path.reason == "card" and path.prefix == whole for path in around):
+        return  # the range is the LAN
     users = dict(near.users)
     if is_founder:
         users |= {path.prefix: f"a route on {path.device}" for path in around if path.reason != "card"}
-    found = []
+    foreign = [path.prefix.range for path in near.paths if _is_larger(whole, path.prefix)]
     for prefix, user in users.items():
         common = whole.range.intersect(prefix.range)
-        if common is not None and difference([common], [*revealed, *given.excluded]):
-            found.append(f"{prefix} ({user})")
-    if found:
-        others = ", ".join(found[:NAMED_MAX])
-        yield f"{whole} overlaps {others}: choose another range, or keep these addresses out with --exclude on one host"
+        if common is not None and difference([common], [*foreign, *excluded]):
+            yield f"{prefix} ({user})"
+
+
+def _inside(cards: Sequence[OtherPath]) -> str:
+    return f"inside this host's network {_named(cards)}"
 
 
 def notes(whole: Cidr, near: Surroundings, *, is_founder: bool) -> Iterator[str]:

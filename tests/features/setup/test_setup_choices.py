@@ -107,7 +107,7 @@ def test_a_founder_is_told_that_a_range_inside_its_own_network_gets_no_routes() 
     told, (warning,) = said([card("10.0.0.0/8")], is_founder=True)
 
     assert told == []
-    assert "gets no routes, as it lies inside this host's network 10.0.0.0/8 (eth0)" in warning
+    assert "gets no routes, as it is inside this host's network 10.0.0.0/8 (eth0)" in warning
     assert "`ringipam range use 10.9.0.0/16`" in warning
 
 
