@@ -680,8 +680,8 @@ class UsageDict(TypedDict):
 
 class UsedDict(TypedDict):
     prefix: str
-    was: str
-    """Why the prefix was foreign. Empty if it was not."""
+    was_excluded: bool
+    """If so, the exclusion returns while a host still has the option."""
     foreign: list[str]
     """The foreign prefixes that overlap it now."""
 

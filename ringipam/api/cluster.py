@@ -166,7 +166,7 @@ class AddRange(Request[AddedReport], frozen=True):
 
 class UsedReport(Report):
     prefix: str
-    was: Annotated[str, about("Why the prefix was foreign. Empty if it was not.")]
+    was_excluded: Annotated[bool, about("If so, the exclusion returns while a host still has the option.")]
     foreign: Annotated[list[str], about("The foreign prefixes that overlap it now.")]
 
 

@@ -95,3 +95,18 @@ def test_range_add_says_that_a_range_inside_the_own_network_gets_no_routes(simul
     assert "172.20.5.0/24 gets no routes, as it is inside the network of h1" in covered.err
     assert "`ringipam range use 172.20.5.0/24`" in covered.err
     assert beside.err == ""
+
+
+def test_status_lists_each_prefix_once_until_range_use_overrules_it(simulate: Simulate) -> None:
+    h1 = office(simulate).hosts[0]
+    assert f"foreign  {SHARED}: the network of h2 (eth1), h3 (eth1)\n" in h1.succeeds("status").out
+
+    assert h1.succeeds("range", "use", SHARED, "--yes").out.startswith(f"{SHARED} is issued and routed")
+
+    assert SHARED not in h1.succeeds("status").out
+
+
+def test_range_use_says_that_an_exclusion_returns_with_its_option(simulate: Simulate) -> None:
+    done = office(simulate).hosts[0].succeeds("range", "use", EXCLUDED, "--yes")
+
+    assert f"returns if a host still has --exclude {EXCLUDED}" in done.err

@@ -128,8 +128,8 @@ class PrefixReports(Part):
         self.shared.change({name: text for name, text in wanted.items() if text != self.shared.contents.get(name, "")})
         self._update()
         still = [report for report in self.pools.foreign.reports if report.prefix.range.intersect(prefix.range)]
-        answer = UsedReport(str(prefix), describe(reports) if reports else "", list(map(str, by_prefix(still))))
-        self.effects.reply(request, answer)
+        was_excluded = any(report.reason == "excluded" for report in reports)
+        self.effects.reply(request, UsedReport(str(prefix), was_excluded, list(map(str, by_prefix(still)))))
 
     # ── reading and writing ──────────────────────────────────────────────────────────────────────
 
