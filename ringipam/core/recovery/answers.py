@@ -39,8 +39,6 @@ class HeldAnswers(Part):
     def hold(self, request: int, answer: Leased | AllLeased, uncopied: set[str], due_ms: int) -> bool:
         """Answer once a replica has these leases, or at `due_ms`. Returns False if the caller must answer now."""
         now = self.effects.now
-        if not self.members.in_reach():
-            return False
         if self._unanswered_since_ms is None:
             self._unanswered_since_ms = now
         wait_ms = min(self._unanswered_since_ms + COPY_WAIT_MS, due_ms) - now

@@ -197,7 +197,7 @@ TESTED = (
         "S45",
         "claims-answered-before-their-copy",
         "A claim is answered before any replica has it.",
-        Edit(HeldAnswers.hold, "if not self.members.in_reach():", "if True:"),
+        Edit(HeldAnswers.hold, "if wait_ms <= 0:", "if True:"),
     ),
     caught_by_tests(
         "S45",
