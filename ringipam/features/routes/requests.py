@@ -25,7 +25,7 @@ class PrefixOwner(NamedTuple):
     host: str
     next_hops: tuple[int, ...]
     """Its addresses on its networks, where it takes packets for them."""
-    peer: str
+    peer: str = ""
 
 
 TunnelState = Literal["off", "trying", "on"]
