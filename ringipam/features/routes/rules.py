@@ -282,8 +282,8 @@ class NextHops(Part):
         local = [pool.subnet.range for pool in self.pools.special.values() if pool.announce]
         local += [network.range for network in self._lans.shared_networks if whole.range.covers(network.range)]
         local += [*self._of_groups(), *self._lans.on_link(self._lans.of_devices()), *self.pools.retired]
-        local += difference(self._lans.of_devices(), [(at, at + 1) for at in self.planned.group_at])
-        local += [unused.range for unused in self._unused.all()]
+        of_devices = merged([*self._lans.of_devices(), *(unused.range for unused in self._unused.all())])
+        local += difference(of_devices, [(at, at + 1) for at in self.planned.group_at])
         foreign = to_ranges(sorted(address for address in self._foreign if address in whole.range))
         around = (*self.ranges.excluded.within(*whole.range), *parts_within(whole, local), *foreign)
         reached = merged(sorted(around))

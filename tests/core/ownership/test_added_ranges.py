@@ -10,7 +10,7 @@ from ringipam.api.defaults import ShowPreferred
 from ringipam.api.leases import Allocate, ClaimAddress, Release
 from ringipam.features.routes.requests import FindRoutes
 from ringipam.model.address import parse_cidr
-from ringipam.model.plan import Plan, Pool
+from ringipam.model.plan import Group, Plan, Pool
 from ringipam.model.preference import Added, by_preference
 from sim.assembly import World
 
@@ -117,3 +117,14 @@ def test_containers_of_the_last_release_in_an_added_range_have_routes() -> None:
     world.run_for(10_000)
 
     assert is_routed(world, "h1", str(lease.address))
+
+
+@pytest.mark.feature("routes")
+def test_a_virtual_address_in_an_added_range_has_a_route_and_its_neighbours_have_none() -> None:
+    world = ring(OFFICE)
+    answer(world, "h1", Apply(Plan(group={"web": Group(("9.0.0.100/32",))})))
+    answer(world, "h1", ClaimAddress("group:web", ip("9.0.0.100"), 32, 5_000))
+    world.run_for(6_000)
+
+    assert is_routed(world, "h2", "9.0.0.100")
+    assert not is_routed(world, "h2", "9.0.0.20")
