@@ -1,32 +1,30 @@
-"""A network with `--subnet` gets a warning while other containers can get addresses in that subnet."""
+"""Other containers get no addresses in the `--subnet` of a network, as they could not reach that network."""
 
-import re
-import sys
+from ipaddress import ip_interface, ip_network
 
 import pytest
-from daemons import until, warnings
-from dockerlab import DockerLab, missing, run
+from daemons import answer, warnings
+from dockerlab import DockerLab, missing
+from ways import foreign
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=f"needs {missing()}")
 
+NAMED = "10.32.0.0/24"
+
 
 @pytest.mark.long
-def test_the_warning_has_the_command_that_ends_it() -> None:
+def test_a_named_subnet_serves_only_its_network_also_after_a_restart() -> None:
     with DockerLab(1) as lab:
         (host,) = lab.start()
-        host.network("block")
-        host.network("gone", "--subnet", "10.40.6.0/24")
-        host.network("shared", "--subnet", "10.40.5.0/24")
-        until("it warns of both named subnets", lambda: len(warnings(host, "--subnet").splitlines()) == 2, 60)
+        host.network("named", "--subnet", NAMED)
 
-        host.docker("network", "rm", "gone")
-        (warning,) = warnings(host, "--subnet").splitlines()
-        assert warning in host.log
+        def check(holder: str) -> None:
+            assert foreign(host) == {NAMED: "subnet"}
+            assert ip_interface(answer(host, "POST", f"/ip/{holder}")).ip not in ip_network(NAMED)
+            assert ip_interface(host.container(holder, "named")).ip in ip_network(NAMED)
+            assert warnings(host, NAMED) == ""
+
+        check("before")
         host.stop_ringipam()
         host.start_ringipam()
-        until("it warns again after a restart", lambda: warning in warnings(host, "--subnet").splitlines(), 60)
-
-        (command,) = re.findall("`(.*)`", warning)
-        ringipam = f'ringipam() {{ {sys.executable} -m ringipam "$@" --socket {host.socket}; }}'
-        run("sh", "-ec", f"{ringipam}; {command}")
-        until("the warning ends", lambda: not warnings(host, "--subnet"), 60)
+        check("after")

@@ -60,7 +60,6 @@ def _would_run(config: Config, reload: Callable[[], Config], file: Path | None) 
     for change in initial_changes(config, Stored(), lambda bits: 1):
         facts.apply(change)
     settings(config, facts, ("127.0.0.1", 6783))
-    overlaps(config)
     for path in (config.data_dir, config.socket, config.password_file):
         assert path is None or "\0" not in str(path), path
     return 0

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from daemons import until
 from lab import Lab, run
+from ways import foreign
 
 pytestmark = [pytest.mark.long, pytest.mark.root]
 
@@ -20,7 +20,7 @@ def test_a_launched_default_subnet_is_where_addresses_come_from(make_lab: Callab
     assert host.http("GET", "/ipinfo/defaultsubnet") == (200, "10.32.7.0/24")
 
 
-def test_after_a_restart_only_the_bridges_of_other_programs_cause_a_warning(tmp_path: Path) -> None:
+def test_after_a_restart_only_the_bridges_of_other_programs_are_foreign(tmp_path: Path) -> None:
     with Lab(tmp_path, 1) as lab:
         [host] = lab.hosts
         host.launch()
@@ -31,7 +31,4 @@ def test_after_a_restart_only_the_bridges_of_other_programs_cause_a_warning(tmp_
         host.stop()
         host.launch()
 
-        [warning] = until(
-            "it has looked", lambda: [one for one in host.view("status")["warnings"] if "overlaps" in one]
-        )
-    assert "(device theirs)" in warning
+        assert foreign(host) == {"10.32.6.0/24": "bridge"}

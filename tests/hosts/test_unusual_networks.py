@@ -9,9 +9,10 @@ from pathlib import Path
 from socket import create_connection, create_server
 
 import pytest
-from daemons import until
+from daemons import until, warnings
 from lab import RINGIPAM, Host, Lab, entering, run
 from reaching import RANGES, connect, lease, opened, unreached
+from ways import Oracle, foreign, through
 
 from ringipam.kernel.namespaces import inside
 
@@ -43,14 +44,21 @@ def test_containers_on_hosts_with_ipv6_only_reach_each_other(tmp_path: Path, net
         until("all reach each other", lambda: not unreached(sockets, sockets), 40)
 
 
-def test_a_vpn_that_takes_all_traffic_is_no_overlap_but_a_route_to_the_range_is(tmp_path: Path) -> None:
+def test_a_vpn_that_takes_all_traffic_is_not_foreign_but_a_route_to_the_range_is(tmp_path: Path) -> None:
     with Lab(tmp_path, 2) as lab:
-        for host, prefix in zip(lab.hosts, ("0.0.0.0/1", "10.32.0.0/12"), strict=True):
+        first, second = lab.hosts
+        for host, prefix in (first, "0.0.0.0/1"), (second, "10.32.0.0/12"):
             run(*host.inside, "ip", "route", "add", prefix, "via", ROUTER)
+        of_first, of_second = Oracle(first, "10.64.0.1"), Oracle(second, "10.32.0.1", "10.47.0.1")
         lab.launch_all()
+        address = second.allocate("c1").partition("/")[0]
 
-        until("it names a free range", lambda: "choose another --iprange, such as 10.0.0.0/12" in lab.hosts[1].log)
-        assert "overlaps" not in lab.hosts[0].log + lab.hosts[0].cli("status")
+        of_first.check({address: through(second)})
+        of_second.check()
+        assert foreign(first) == {}
+        assert foreign(second) == {"10.32.0.0/12": "router"}
+        assert warnings(first, "gets no routes") == ""
+        assert "ringipam range use 10.32.0.0/12" in warnings(second, "gets no routes")
 
 
 def test_no_container_gets_an_address_of_its_host_in_a_link_local_range(tmp_path: Path) -> None:

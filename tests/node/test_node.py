@@ -22,7 +22,7 @@ import ringipam
 from ringipam import Config, Node, open_node
 from ringipam.core.durable import Change, Stored
 from ringipam.errors import FencedError, NotReadyError, RequestError
-from ringipam.model.address import Range, parse_cidr
+from ringipam.model.address import parse_cidr
 from ringipam.node import node as node_module
 from ringipam.node.disk import Disk
 from ringipam.node.environment import Environment
@@ -137,14 +137,11 @@ async def test_an_error_in_the_block_arrives_as_itself(tmp_path: Path) -> None:
             raise LookupError("mine")
 
 
-async def test_a_warning_of_this_host_stands_in_status(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_module, "overlaps", lambda *_: [Overlap("a route is in the way", Range(0, 1), None)])
+async def test_a_warning_of_this_host_stands_in_status(tmp_path: Path) -> None:
     async with open_node(alone(tmp_path)) as node:
+        node.warning_sources.append(lambda: ["the fan is loud"])
 
-        async def warned() -> bool:
-            return (await node.status())["warnings"] == ["a route is in the way"]
-
-        await until_async(warned)
+        assert (await node.status())["warnings"] == ["the fan is loud"]
 
 
 # ── restarts ──────────────────────────────────────────────────────────────────────────────────────

@@ -30,6 +30,9 @@ class ClientOnHost:
 
 
 class GuestHost(Host):
+    rights = ()
+    """A command that starts the host's programs with other rights."""
+
     @property
     def client(self):
         return ClientOnHost(self)
@@ -66,7 +69,8 @@ class GuestHost(Host):
             )
         """
         text = textwrap.dedent(head) + textwrap.dedent(source)
-        command = [*self.inside, sys.executable, "-W", "error", "-W", "ignore:This process", "-c", text, *arguments]
+        python = sys.executable, "-W", "error", "-W", "ignore:This process"
+        command = [*self.inside, *self.rights, *python, "-c", text, *arguments]
         with (self.directory / "log").open("a") as log:
             return subprocess.Popen(
                 command, cwd=self.directory, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True

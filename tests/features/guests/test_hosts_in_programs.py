@@ -4,11 +4,13 @@ import doctest
 import os
 import shutil
 import signal
+from ipaddress import ip_address, ip_network
 
 import pytest
 from daemons import until
 from guest_hosts import GuestHost, end, reaches, shell
 from lab import Lab
+from ways import Oracle, foreign, through
 
 import ringipam
 
@@ -395,27 +397,35 @@ def test_a_node_warns_of_the_options_of_a_whole_host_and_changes_nothing_in_the_
     assert [row.split()[3] for row in listening.splitlines()] == [host.endpoint]
 
 
-def test_a_node_does_not_warn_of_its_programs_route_to_the_owner(tmp_path):
+@pytest.mark.needs("setpriv")
+def test_a_node_without_rights_tells_of_its_lan_but_not_of_its_programs_route_to_the_owner(tmp_path):
     source = """
         async def main():
             async with open_node(replace(config, peers=["192.168.77.2"])) as node:
-                await node.allocate("web")
-            subprocess.run("ip route add 10.32.128.0/18 via 192.168.77.2", shell=True, check=True)
-            subprocess.run("ip route add 10.32.192.0/18 via 192.168.77.9", shell=True, check=True)
-            async with open_node(replace(config, peers=["192.168.77.2"])) as node, asyncio.timeout(30):
-                while not (found := [text for text in (await node.status())["warnings"] if "overlaps" in text]):
-                    await asyncio.sleep(0.05)
-                print(*found, sep="\\n")
+                print((await node.allocate("web")).address, flush=True)
+                input()
 
         asyncio.run(main())
     """
+    lan, printer = "10.32.128.0/18", "10.32.128.20"
     with Lab(tmp_path, 2, "10.32.0.0/16", host_type=GuestHost) as lab:
         host, owner = lab.hosts
-        owner.launch(host.endpoint)
+        host.rights = "setpriv", "--bounding-set=-all", "--inh-caps=-all", "--no-new-privs"
+        host.sh("ip link add lan up type veth peer name far; ip link set far up")
+        host.sh(f"ip address add 10.32.191.1/18 dev lan; ip route add 10.32.0.0/18 via {owner.address}")
+        owner.sh("ip route add default via 192.168.77.9")
+        of_host, of_owner = Oracle(host, printer), Oracle(owner, printer)
+        owner.launch("--init", "alone")
+        lease, _ = owner.start_guest("db")
 
-        (warning,) = host.output_of(source)
-
-    assert "10.32.192.0/18" in warning
+        with host.program(source) as program:
+            address = program.stdout.readline().strip()
+            assert ip_address(address) not in ip_network(lan)
+            of_owner.settle()
+            assert foreign(owner) == {lan: "card"}
+            of_host.check({str(lease.address): through(owner)})
+            until("the guest answers", lambda: reaches(host.namespace, lease.address))
+            program.communicate("\n", 60)
 
 
 def test_a_thread_connects_guests_after_the_main_thread_has_returned(host):
