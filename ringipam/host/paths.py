@@ -26,13 +26,20 @@ class OtherPaths:
 
     def read(self, links: Sequence[Link]) -> tuple[OtherPath, ...]:
         """The routes are read again only after a notice or `forget`, as a host can have thousands. Raises OSError."""
-        if self._routes is None:
+        if self._routes is None or self._has_lost_link(links):
             self._routes = unicast_routes(self._table.netlink)
             self._links = None
         if links is not self._links:
             self._paths = tuple(other_paths(self._routes, links, self._table.read()))
             self._links = links
         return self._paths
+
+    def _has_lost_link(self, links: Sequence[Link]) -> bool:
+        """Whether the device of a path has gone down. The kernel then deletes its routes without a notice."""
+        if self._links is None or links is self._links:
+            return False
+        lost = _running(self._links) - _running(links)
+        return any(path.device in lost for path in self._paths)
 
     def forget(self) -> None:
         self._routes = None
@@ -47,3 +54,7 @@ class OtherPaths:
                 await trio.sleep(PAUSE_S)
                 await trio.lowlevel.wait_readable(changes.fileno())
                 has_changed = changes.any()
+
+
+def _running(links: Sequence[Link]) -> set[str]:
+    return {link.name for link in links if link.is_running}

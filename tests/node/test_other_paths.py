@@ -1,10 +1,18 @@
 """The kernel's routes tell which prefixes a host reaches without ringipam."""
 
+from functools import partial
+from pathlib import Path
+from unittest.mock import Mock
+
 import pytest
+from daemons import until
 from lab import Lab, run
 
+from ringipam.host.paths import OtherPaths
+from ringipam.kernel.addresses import AddressTable
+from ringipam.kernel.links import links, set_down
 from ringipam.kernel.namespaces import inside
-from ringipam.kernel.netlink import Netlink
+from ringipam.kernel.netlink import INTERFACES, Changes, Netlink
 from ringipam.kernel.prefixes import read_paths
 
 pytestmark = pytest.mark.root
@@ -54,3 +62,21 @@ def test_a_route_that_names_no_network_of_devices_is_no_path(paths: dict, prefix
 
 def test_a_route_of_ours_that_a_routing_daemon_brings_back_is_no_path(paths: dict) -> None:
     assert "10.96.1.0/24" not in paths
+
+
+def test_a_path_ends_when_its_link_goes_down(tmp_path: Path) -> None:
+    """The kernel gives no notice of the routes that it deletes then."""
+    with Lab(tmp_path, 1) as lab:
+        (host,) = lab.hosts
+        run(*host.inside, "ip", "-batch", "-", input_text=COMMANDS)
+        with (
+            inside(host.namespace, Netlink) as netlink,
+            inside(host.namespace, partial(Changes, INTERFACES)) as changes,
+        ):
+            until("the card runs", lambda: any(link.name == "card" and link.is_running for link in links(netlink)))
+            followed = OtherPaths(AddressTable(netlink, changes), Mock())
+            assert {path.device for path in followed.read(links(netlink))} == {"br0", "card"}
+
+            set_down(netlink, "card")
+
+            assert {path.device for path in followed.read(links(netlink))} == {"br0"}
