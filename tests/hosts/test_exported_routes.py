@@ -12,6 +12,7 @@ from daemons import until
 from lab import Host, Lab, entering, run
 from reaching import RANGES, STATIC, connect, lease, opened, unreached
 from routingdaemons import Daemons
+from ways import Oracle, Way, foreign
 
 from ringipam.kernel.addresses import add_address
 from ringipam.kernel.links import add_bridge, add_veth, index_of, set_up
@@ -81,6 +82,11 @@ def lab(directory: Path) -> Iterator[Lab]:
 
 
 def test_every_container_and_every_host_reaches_every_container_through_bird_and_frr(lab: Lab) -> None:
+    first, second, third = lab.hosts
+    run(*first.inside, "ip", "link", "add", "storage", "up", "type", "veth", "peer", "name", "disks")
+    run(*first.inside, "ip", "link", "set", "disks", "up")
+    run(*first.inside, "ip", "address", "add", "10.45.0.1/24", "dev", "storage")
+    of_first, of_third = Oracle(first, "10.45.0.9", "198.51.100.1"), Oracle(third, "198.51.100.1")
     lab.launch_all("--routes", "export")
     lab.hosts[0].cli("prime")
     with ExitStack() as closing:
@@ -104,6 +110,12 @@ def test_every_container_and_every_host_reaches_every_container_through_bird_and
             container = connect(host, (single, lease(host, "single")[1]))
             receivers[single] = closing.enter_context(inside(container, partial(opened, single)))
         until("containers at single addresses are reached", lambda: not unreached(senders, receivers), 60)
+
+    at = {host.name: lease(host, "c0")[0] for host in lab.hosts}
+    of_first.check({at["h2"]: Way("br0", second.address), at["h3"]: Way("br0", "192.168.77.254")})
+    of_third.check(dict.fromkeys((at["h1"], at["h2"]), Way("br0", "192.168.88.254")))
+    for host in lab.hosts:
+        assert foreign(host) == {"10.45.0.0/24": "card"}, "our own routes, which come back, are not foreign"
 
 
 def test_bird_passes_on_a_single_address_that_is_left_of_a_wider_prefix(lab: Lab) -> None:

@@ -23,7 +23,7 @@ from ringipam.kernel.links import index_of
 from ringipam.kernel.namespaces import inside
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import Route, delete_route, put_route
-from ringipam.model.address import address_text, parse_address, parse_cidr
+from ringipam.model.address import address_text, parse_cidr
 
 pytestmark = [pytest.mark.long, pytest.mark.root]
 
@@ -123,7 +123,7 @@ def test_a_deleted_route_is_installed_again_and_those_of_others_stay(lab: Lab) -
     with inside(host.namespace, Netlink) as netlink:
         ours = kernel.routes(netlink)
         to_others = next(route for route in ours if route.gateway is not None)
-        theirs = to_others._replace(gateway=parse_address("192.168.77.99"), protocol=STATIC, metric=0)
+        theirs = to_others._replace(protocol=STATIC, metric=0)  # through a router, its prefix would be foreign
         put_route(netlink, theirs)
         for route in ours:
             delete_route(netlink, route)

@@ -15,7 +15,10 @@ import pytest
 from daemons import until
 from dhcpclients import Nic
 from lab import RINGIPAM, Host, Lab, entering, run
+from pods import add_pod
 from serving_machines import PLAN, POOL, address_of, machine, refusal, serve, serving, warns_of
+from tunnelling import await_answer
+from ways import Oracle, Way, foreign
 
 pytestmark = [
     pytest.mark.long,
@@ -23,14 +26,49 @@ pytestmark = [
     pytest.mark.skipif(not Path("/usr/sbin/dnsmasq").exists(), reason="needs dnsmasq (dnsmasq-base)"),
     pytest.mark.skipif(not shutil.which("dhclient", path="/sbin:/usr/sbin"), reason="needs dhclient (isc-dhcp-client)"),
 ]
+ROUTER = "192.168.77.120"
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """Two hosts with DHCP servers, and one without."""
+def lan(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+    """Three hosts without daemons. Their range is a part of their LAN."""
     with Lab(tmp_path_factory.mktemp("machines"), 3, POOL) as lab:
-        serve(lab, lab.hosts[:2])
+        for host in lab.hosts:
+            run(*host.inside, "ip", "route", "add", "default", "via", ROUTER)
         yield lab
+
+
+@pytest.fixture(scope="module")
+def oracles(lan: Lab) -> list[Oracle]:
+    return [Oracle(host, *(f"192.168.77.{last}" for last in range(129, 255, 25))) for host in lan.hosts]
+
+
+@pytest.fixture(scope="module")
+def site(lan: Lab, oracles: list[Oracle]) -> Lab:
+    """Two hosts with DHCP servers, and one without."""
+    serve(lan, lan.hosts[:2])
+    return lan
+
+
+@pytest.mark.needs("cni:macvlan")
+def test_hosts_reach_a_machine_and_a_macvlan_container_on_their_lan_as_before(site: Lab, oracles: list[Oracle]) -> None:
+    first, second, third = site.hosts
+    nic = Nic(third)
+    machine(third, "add", "neighbour", "--mac", nic.mac)
+    address = address_of(third, "neighbour")
+    assert nic.boot() == address
+    run(*entering(nic.namespace), "ip", "address", "add", f"{address}/24", "dev", "eth0")
+
+    (pod,) = add_pod(second, {"type": "macvlan", "master": "br0"}, {"pool": "metal"})["ips"]
+
+    container = pod["address"].partition("/")[0]
+    await_answer(nic.namespace, container)
+    await_answer(first.namespace, address)
+    for host, oracle in zip(site.hosts, oracles, strict=True):
+        oracle.check(dict.fromkeys((address, container), Way("br0")))
+        assert foreign(host) == {POOL: "covered"}
+    run(*entering(nic.namespace), "ip", "address", "flush", "dev", "eth0")
+    machine(third, "remove", "neighbour")
 
 
 def test_m4_a_machine_gets_its_address_on_the_first_try(site: Lab) -> None:

@@ -16,6 +16,7 @@ import pytest
 from daemons import until, warnings
 from lab import Host, Lab, copied_to, entering, fill, leases_of, run
 from support.repeating import twice
+from ways import foreign
 
 from ringipam.features.virtual.host import LEFTOVER_S
 from ringipam.kernel.addresses import FOREVER, SPARE, add_address, delete_address, present_addresses, put_address
@@ -47,6 +48,8 @@ class Site:
         with inside(lab.switch, Netlink) as switch:
             add_address(switch, "br0", f"{ROUTER}/24")
             add_address(switch, "br0", f"{STRANGER}/24")
+        for host in lab.hosts:  # without a router, a bridge of veths is no LAN
+            run(*host.inside, "ip", "route", "add", "default", "via", ROUTER)
         lab.launch_all()
         lab.hosts[0].cli("prime")
         (lab.hosts[0].directory / "plan").write_text(PLAN)
@@ -153,8 +156,8 @@ def test_a_raw_socket_makes_an_address_active(site: Site) -> None:
 def test_status_does_not_warn_that_the_pool_lies_in_the_network_of_the_hosts(site: Site) -> None:
     host = site.lab.hosts[0]
 
-    assert "which overlaps" in host.log, "as there was no plan at the start"
-    assert "which overlaps" not in warnings(host)
+    assert foreign(host) == {"192.168.77.128/26": "covered"}
+    assert warnings(host, "gets no routes") == ""
 
 
 def test_an_address_of_a_stranger_is_left_alone_and_shown(site: Site) -> None:
