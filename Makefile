@@ -134,6 +134,7 @@ campaign: env    ## simulate the strict profile and mixed releases, then report 
 	$(PY) -m sim pods --seeds 0..199
 	$(PY) -m sim guests --seeds 0..199
 	$(PY) -m sim networks --seeds 0..199
+	$(PY) -m sim prefixes --seeds 0..299
 	$(PY) -m sim campaign --damage --seeds 0..299 --log $(STATE)/damage.log --failures sim-failures/damage
 
 mutants: env     ## show which checker catches each broken variant of the core

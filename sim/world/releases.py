@@ -44,6 +44,9 @@ upgraded. A simulated disk always holds today's `Stored`, in which new tables ar
 migration also changes stored data, `upgrade` in sim/faults/processes.py must change the disk in the same way.
 """
 
+UNTRANSLATED = "PrefixOwner", "TunnelHost"
+"""Parts of the answer to `FindRoutes` that only the release's own daemon can read."""
+
 IMPORT = re.compile(rb"^(\s*(?:from|import) )ringipam\b", re.MULTILINE)
 
 
@@ -222,6 +225,8 @@ class _Translator:
                 return lambda value: kind(map(self, value))
             return lambda value: value
         if hasattr(kind, "verbs"):  # a part, which an answer hands to the daemon
+            return lambda value: value
+        if kind.__name__ in UNTRANSLATED:
             return lambda value: value
         target: Any = self._named(kind)
         if issubclass(kind, Enum):
