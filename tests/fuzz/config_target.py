@@ -13,8 +13,6 @@ from dataclasses import fields
 from pathlib import Path
 from unittest.mock import patch
 
-from ringipam.node.hostroutes import overlaps
-
 from ringipam.cli import main
 from ringipam.core.durable import Stored
 from ringipam.model.config import Config

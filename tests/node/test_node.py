@@ -16,7 +16,6 @@ from unittest.mock import Mock
 import pytest
 import trio
 from daemons import until_async
-from ringipam.node.hostroutes import Overlap
 
 import ringipam
 from ringipam import Config, Node, open_node

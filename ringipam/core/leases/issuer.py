@@ -8,6 +8,7 @@ part of that step's record (safety.md S19), and the answer waits until the recor
 """
 
 from ringipam.api.leases import AllocateBlock, ClaimAddress, Leased
+from ringipam.core.documents.kinds import ROUTED
 from ringipam.core.lasting.lasting import Lasting
 from ringipam.core.leases.finding.common import class_of
 from ringipam.core.leases.finding.item import Found, Vacancy
@@ -18,6 +19,7 @@ from ringipam.core.state import State
 from ringipam.core.unleased.prefix_reports import PrefixReports
 from ringipam.model.address import to_address
 from ringipam.model.lease import (
+    AMONG_DEVICES,
     ANONYMOUS,
     DEVICE,
     ENDING,
@@ -26,8 +28,10 @@ from ringipam.model.lease import (
     LAST_USE,
     LASTING,
     MAC_LABEL,
+    MACHINE,
     STATIC,
     USED_BY,
+    USER,
     VIA,
     WITHHELD,
     Lease,
@@ -71,6 +75,8 @@ class Issuer(Part):
         # An allocation never picks an address that something already uses, but a claim can name that address.
         if issuable is None and (answer := self.holders.stranger(address)):
             labels = {**labels, FOREIGN: answer}
+        if isinstance(verb, ClaimAddress) and class_ in (STATIC, USER, MACHINE) and self._is_among_devices(address):
+            labels = {**labels, AMONG_DEVICES: "1"}
         lease = Lease(
             lease=self.rng.number(self.effects.now),
             id=str(shown) if verb.id == ANONYMOUS else verb.id,
@@ -91,6 +97,11 @@ class Issuer(Part):
         if labels.get(VIA) == "cni" and not (isinstance(verb, AllocateBlock) or verb.is_implied):
             self._prefixes.note_subnet(subnet)
         return Leased(lease, new=True)
+
+    def _is_among_devices(self, address: int) -> bool:
+        """Whether a route to this address could cut the hosts off from a device (features/routes/strays.py)."""
+        unrouted = (whole for whole in self.ranges.later if whole not in self.shared.of(ROUTED))
+        return any(address in prefix.range for prefix in (*self.pools.foreign.of_devices, *unrouted))
 
     def save_labels(self, leased: Leased) -> Leased:
         """Store an existing lease if the finder has changed its labels."""

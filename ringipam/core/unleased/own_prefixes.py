@@ -39,11 +39,12 @@ class Classifier:
 
     def reports(self, paths: Sequence[OtherPath]) -> Iterator[Foreign]:
         within = [path for path in paths if any(whole.range.covers(path.prefix.range) for whole in self._ranges)]
+        within = [path for path in within if not self._is_in_block(path.prefix)]
         cards = {path.prefix for path in within if path.reason == "card"}
         for path in within:
             report = Foreign(path.prefix, path.reason, self._host, NOT_IN_WORDS.sub("?", path.device))
             if path.gateway is not None:
-                if self._leads_to_router(path.gateway) and not self._is_in_block(path.prefix):
+                if self._leads_to_router(path.gateway):
                     yield report
             elif not path.is_inner:
                 if not (path.is_shim and self._is_part_of_lan(path.prefix, cards)):
@@ -74,6 +75,11 @@ class Classifier:
         """A host reaches its own macvlan containers by a route to their part of the LAN."""
         announced = (pool.subnet for pool in self._state.pools.at(prefix.start) if pool.announce)
         return is_part(prefix, (*cards, *announced))
+
+    def has_other_member(self, prefix: Cidr) -> bool:
+        """Whether another member has an address in a prefix."""
+        own = self._state.unleased.own | self._state.unleased.leased_own
+        return any(address in prefix.range for address in self._members - own)
 
     @cached_property
     def _members(self) -> set[int]:

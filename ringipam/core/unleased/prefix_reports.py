@@ -55,6 +55,7 @@ class PrefixReports(Part):
         """The ranges that this host has founded or added, until it has compared them with its paths."""
         self._excluded = [prefix for span in self.settings.excluded for prefix in prefixes_of(span)]
         self._memory = Memory()
+        self._read_from: object = None
         self._frame: object = None
         """What the table was made from, apart from documents and paths."""
         self._checking = self.timers.new(self._update, CHECK_MS, slows=True)
@@ -157,6 +158,10 @@ class PrefixReports(Part):
     def _read(self) -> None:
         self._frame = self._present_frame()
         ranges = self._open_ranges()
+        changes = told_version(self._state, KIND), self.shared.changes((EXCLUDED.prefix, COVERED.prefix, USED.prefix))
+        if self._read_from == (inputs := (ranges, self._own, changes)):
+            return
+        self._read_from = inputs
         own = [report for report in self._own if any(whole.range.covers(report.prefix.range) for whole in ranges)]
         declared = [*self._declared(EXCLUDED, "excluded"), *self._declared(COVERED, "covered")]
         declared += [Foreign(prefix, "excluded", name_of(self.me)) for prefix in self._excluded]
@@ -221,13 +226,13 @@ class PrefixReports(Part):
 
     @override
     def warnings(self) -> Iterator[str]:
-        """A range without routes is no surprise on a LAN that the plan or `--subnet` names."""
+        """A range without routes is no surprise on a LAN that the plan or `--subnet` names, or that hosts share."""
         if self.settings.routes == "off" or not self.members.others():
             return
         for prefix, reports in by_prefix(self.pools.foreign.reports).items():
             is_planned = any(pool.announce or not pool.managed for pool in self.pools.at(prefix.start))
             is_named = self.settings.subnet is not None and _is_larger(self.settings.subnet, prefix)
-            is_lan = reports[0].reason == "card"
+            is_lan = reports[0].reason == "card" and self._classifier().has_other_member(prefix)
             if prefix in self.ranges.all and prefix not in self.ranges.later and not (is_planned or is_named or is_lan):
                 yield (
                     f"the range {prefix} gets no routes, as it is {describe(reports)}. If no other device has an"

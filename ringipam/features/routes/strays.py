@@ -25,12 +25,13 @@ from ringipam.features.routes.lans import Lans
 from ringipam.features.routes.unused import UnusedRanges
 from ringipam.model.address import Cidr, Range
 from ringipam.model.lease import (
-    GUEST,
-    STATIC,
+    AMONG_DEVICES,
+    BLOCK,
+    CONTAINER,
     Lease,
     is_gateway_id,
-    is_of_containers,
     is_tunnel_address,
+    needs_route,
 )
 
 KIND = "yields"
@@ -49,7 +50,7 @@ class Strays(Part):
         self._in_foreign: dict[Cidr, list[Range]] = {}
         self._leased_for: object = None
         """What `_of_plan` and `_in_foreign` were computed from."""
-        self._yielded: dict[str, frozenset[Cidr]] = {}
+        self._yielded: dict[tuple[str, str], frozenset[Cidr]] = {}
         self._yielded_for: object = None
         self._checking = self.timers.new(self._check, CHECK_MS, slows=True)
         self.shared.on_news.append(lambda _: self.enter())
@@ -59,12 +60,13 @@ class Strays(Part):
         return {NoteGuest: self._note_guest}
 
     def _note_guest(self, request: int, verb: NoteGuest) -> None:
-        for lease in filter(None, map(self.leases.by_number.get, verb.numbers)):
-            if lease.class_ == STATIC and not lease.is_of_guest:
-                self.table.relabel(lease.changed({GUEST: "1"}))
+        for address in verb.addresses:
+            self._unused.note_guest(address)
+            lease = self.leases.at(address)
+            if lease is not None and lease.is_among_devices:
+                self.table.relabel(lease.changed({AMONG_DEVICES: ""}))
                 self._leased_for = None
                 self.publish(self.members.me.next_hops)
-                self._unused.note_leases()
         self.effects.reply(request, None)
 
     @override
@@ -99,18 +101,23 @@ class Strays(Part):
         self._yield(fitting)
 
     def yielded_by(self, peer: str) -> frozenset[Cidr]:
+        """A list counts only while its host runs the release that wrote it. An older release tells fewer strays."""
         if self._yielded_for != (version := told_version(self._state, KIND)):
             self._yielded_for = version
-            lists = told(self._state, KIND)
-            self._yielded = {teller: frozenset(read_prefixes(words)) for teller, words in lists.items()}
-        return self._yielded.get(peer, frozenset())
+            lists = told(self._state, KIND).items()
+            self._yielded = {
+                (teller, words[0]): frozenset(read_prefixes(words[1:])) for teller, words in lists if words
+            }
+        member = self.members.get(peer)
+        return self._yielded.get((peer, _by(member.release)), frozenset()) if member else frozenset()
 
     def _yield(self, prefixes: Iterable[Cidr]) -> None:
         wanted = frozenset(prefixes)
         is_current = may_tell(self._state) and not (self.history.unconfirmed or self.history.recovering)
         if is_current and wanted != self.yielded_by(self.me):
+            words = [_by(self.settings.release), *sorted(map(str, wanted))] if wanted else []
             with suppress(RequestError):  # there are too many documents
-                tell(self._state, KIND, sorted(map(str, wanted)))
+                tell(self._state, KIND, words)
 
     def _owned_foreign(self) -> Iterator[Cidr]:
         """The containers of a former peer are on the same machine as its successor."""
@@ -119,9 +126,9 @@ class Strays(Part):
                 yield prefix
 
     def _note_leases(self) -> None:
-        newest = self.leases.by_number.keys()[-1:]
+        leased = len(self.leases), self.leases.by_number.keys()[-1:], self.register.puts, self.possession.ring_changes
         pools = self.pools
-        at = pools.foreign, pools.all, pools.retired, self._lans.shared_networks, len(self.leases), newest
+        at = pools.foreign, pools.all, pools.retired, self._lans.shared_networks, leased
         if at != self._leased_for:
             self._leased_for = at
             self._of_plan = list(merged(lease.span for lease in self._leases_by_plan()))
@@ -129,7 +136,7 @@ class Strays(Part):
 
     def _leases_by_plan(self) -> Iterator[Lease]:
         """The holders here that are retired, among devices, or excluded by a pool or by this host."""
-        yield from filter(is_of_containers, self._within(self._lans.of_devices()))
+        yield from (lease for lease in self._within(self._lans.of_devices()) if lease.class_ in (CONTAINER, BLOCK))
         yield from self._within(self.pools.retired)
         yield from (lease for lease in self._within(self._lans.kept_clear()) if not is_gateway_id(lease.id))
         yield from (lease for lease in self._within(self.ranges.excluded) if not is_tunnel_address(lease))
@@ -138,11 +145,16 @@ class Strays(Part):
         """A container may claim an excluded address. In the other foreign prefixes, a claim records a device."""
         on_the_wire = [*self._lans.announced(), *self._lans.shared_in_ranges()]
         is_excluded = not difference([prefix.range], self.pools.foreign.excluded)
-        block = self.leases.block_over(prefix.start)
-        for lease in (*self._within([prefix.range]), *filter(None, [block])):
-            needs_route = is_of_containers(lease) or (is_excluded and not is_tunnel_address(lease))
-            if needs_route and not any(span.covers(lease.block.range) for span in on_the_wire):
-                yield lease
+        own = [*self._within([prefix.range]), *filter(None, [self.leases.block_over(prefix.start)])]
+        owned = self.possession.ring.ranges_of(self.me, *prefix.range)
+        lasting = (lease for span in owned for lease in self.register.held_within(*span))
+        routed = [lease for lease in own if needs_route(lease) or (is_excluded and lease.is_among_devices)]
+        routed += filter(needs_route, lasting)
+        return (lease for lease in routed if not any(span.covers(lease.block.range) for span in on_the_wire))
 
     def _within(self, spans: Iterable[Range]) -> Iterator[Lease]:
         return (lease for span in spans for lease in self.holders.leases_within(*span))
+
+
+def _by(release: str) -> str:
+    return f"release={release}"

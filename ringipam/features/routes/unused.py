@@ -15,8 +15,8 @@ from ringipam.core.ring.intervals import difference
 from ringipam.core.state import State
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import RequestError
-from ringipam.model.address import Cidr
-from ringipam.model.lease import is_of_containers
+from ringipam.model.address import Cidr, Range
+from ringipam.model.lease import needs_route
 
 CHECK_MS = 5_000
 """How often a host looks for leases if nobody asks it for routes."""
@@ -44,11 +44,23 @@ class UnusedRanges(Part):
     def note_leases(self) -> None:
         """Tell all hosts of the ranges that are in use here. Claims, and containers on a LAN, need no routes."""
         for whole in self._unannounced(self.pools.added):
-            lans = [pool.subnet.range for pool in self.pools.special.values() if pool.announce or not pool.managed]
-            routed = difference([whole.range], [*lans, *self.pools.foreign.never_routed])
-            if any(is_of_containers(lease) for span in routed for lease in self.holders.leases_within(*span)):
-                with suppress(RequestError):  # there are too many documents
-                    self.shared.of(ROUTED).set(whole, "1")
+            if any(
+                needs_route(lease) for span in self._beside_lans(whole) for lease in self.holders.leases_within(*span)
+            ):
+                self._announce(whole)
+
+    def note_guest(self, address: int) -> None:
+        for whole in self._unannounced(self.pools.added):
+            if any(address in span for span in self._beside_lans(whole)):
+                self._announce(whole)
+
+    def _beside_lans(self, whole: Cidr) -> list[Range]:
+        lans = [pool.subnet.range for pool in self.pools.special.values() if pool.announce or not pool.managed]
+        return difference([whole.range], [*lans, *self.pools.foreign.never_routed])
+
+    def _announce(self, whole: Cidr) -> None:
+        with suppress(RequestError):  # there are too many documents
+            self.shared.of(ROUTED).set(whole, "1")
 
     def _unannounced(self, added: Iterable[Cidr]) -> list[Cidr]:
         return [whole for whole in added if whole not in self.shared.of(ROUTED)]

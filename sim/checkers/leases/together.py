@@ -3,7 +3,7 @@
 from collections import Counter
 from typing import override
 
-from ringipam.api.leases import AllLeased, AllocateAll
+from ringipam.api.leases import AllLeased, AllocateAll, ClaimAddress
 from ringipam.core.durable import Change, PutLease
 from ringipam.core.events import Effect, Event, Reply
 from ringipam.model.lease import outlives_host
@@ -61,14 +61,17 @@ class NothingIsHalfDone(Checker):
             if not self._awaits_copy(host, lease.id):
                 self.fail(f"{host.name} leases {lease.address} to {lease.id}, who asked for several addresses or none")
             self._held.append(numbers)
+            self._new.setdefault(host.name, []).append(frozenset(numbers))
 
     def _awaits_copy(self, host: Host, holder: str) -> bool:
-        """Whether a request of this id has all its leases, and one of them is a claim."""
+        """Whether a request of this id has all its leases, and one of its leases is a claim."""
         assert host.peer is not None
         for verb in self.world.asked_for(host.name, holder):
             wanted = Counter(getattr(part, "id", "") for part in parts(verb))
             leases = [lease for lease in host.peer.leases.values() if lease.id in wanted]
-            if wanted <= Counter(lease.id for lease in leases) and any(map(outlives_host, leases)):
+            claimed = {part.address for part in parts(verb) if isinstance(part, ClaimAddress)}
+            is_complete = wanted <= Counter(lease.id for lease in leases) and claimed <= {lease.at for lease in leases}
+            if is_complete and any(map(outlives_host, leases)):
                 return True
         return False
 

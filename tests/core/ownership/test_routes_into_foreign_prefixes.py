@@ -11,19 +11,21 @@ from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.core.wire.limits import STRAYS_MAX
 from ringipam.features.routes.requests import FindRoutes
 from ringipam.model.address import parse_cidr
-from ringipam.model.lease import CONTAINER
+from ringipam.model.lease import CONTAINER, STATIC
 from ringipam.model.prefixes import OtherPath
 from sim.assembly import World
+from sim.world.releases import ARCHIVE, released
 
 LAN = parse_cidr("10.0.0.0/22")
 """h1 owns it. h2 has a card there, and h3 reaches it by its default route."""
 CONTAINER_AT, DEVICE_AT = ip("10.0.0.1"), ip("10.0.3.200")
 
 
-def ring() -> World:
-    world = World(hosts=3, address_range="10.0.0.0/20", checked=False, start=False)
+def ring(**options) -> World:
+    world = World(hosts=3, address_range="10.0.0.0/20", checked=False, start=False, **options)
     for host in world.hosts.values():
         host.settings = replace(host.settings, routes="direct")
+        host.core = None
         host.start()
     assert answer(world, "h1", Allocate("c1", None, 5_000)).lease.at == CONTAINER_AT
     world.run_for(4_000)
@@ -125,11 +127,11 @@ def test_a_claim_in_a_foreign_prefix_gets_a_route_only_for_a_guest() -> None:
     plug_in(world)
     settle(world)
 
-    lease = answer(world, "h3", ClaimAddress("printer", DEVICE_AT, 20, 5_000)).lease
+    answer(world, "h3", ClaimAddress("printer", DEVICE_AT, 20, 5_000))
     settle(world)
     assert way(world, "h1", DEVICE_AT) == ""
 
-    answer(world, "h3", NoteGuest((lease.lease,)))
+    answer(world, "h3", NoteGuest((DEVICE_AT,)))
     settle(world)
     assert way(world, "h1", DEVICE_AT) == "h3"
 
@@ -156,3 +158,42 @@ def test_a_claim_starts_no_routes_in_an_added_range_but_range_use_does() -> None
     settle(world)
 
     assert way(world, "h2", added.start + 20) == "h1"
+
+
+def test_every_holder_from_before_the_news_keeps_its_route() -> None:
+    world = ring(copies=2)
+    verbs = Allocate("service", None, 5_000, STATIC), Allocate("user:ann", None, 5_000)
+    addresses = [
+        answer(world, "h1", verb).lease.at for verb in (*verbs, ClaimAddress("vm", ip("10.0.0.77"), 20, 5_000))
+    ]
+
+    plug_in(world)
+    settle(world)
+
+    assert [way(world, "h3", address) for address in (*addresses, DEVICE_AT)] == ["h1", "h1", "h1", ""]
+
+
+def test_a_static_lease_and_a_guest_each_start_the_routes_of_an_added_range() -> None:
+    world, first, second = ring(copies=2), parse_cidr("10.10.10.0/24"), parse_cidr("10.10.11.0/24")
+    for added in first, second:
+        answer(world, "h1", AddRange(added, 10_000))
+    service = answer(world, "h1", Allocate("service", first, 10_000, STATIC)).lease.at
+    machine = answer(world, "h1", Allocate("machine:vm", second, 10_000)).lease.at
+
+    answer(world, "h1", NoteGuest((machine,)))
+    settle(world)
+
+    assert [way(world, "h2", address) for address in (service, machine)] == ["h1", "h1"]
+
+
+def test_an_owner_that_goes_back_to_the_release_before_is_routed_again() -> None:
+    world = ring(released=released(ARCHIVE))
+    plug_in(world)
+    settle(world)
+
+    world.hosts["h1"].crash()
+    world.hosts["h1"].core = released(ARCHIVE)
+    world.hosts["h1"].start()
+    world.run_for(8_000)
+
+    assert way(world, "h3", CONTAINER_AT + 1) == "h1"

@@ -66,6 +66,24 @@ def test_a_prefix_of_one_host_serves_only_requests_that_name_it_on_every_host(is
     assert answer(world, other, ClaimAddress("printer", LAN.start + 20, 24, 5_000)).lease.at == LAN.start + 20
 
 
+def test_a_request_for_a_span_inside_the_prefix_has_named_it() -> None:
+    world, span = ring(), parse_cidr("10.0.0.16/28").range
+
+    sees(world, "h2", OtherPath(LAN, "eth1"))
+
+    assert answer(world, "h2", Allocate("pod", RANGE, 5_000, span=span)).lease.at in span
+
+
+def test_a_host_whose_vpn_is_the_whole_range_warns_that_it_has_no_routes() -> None:
+    world = ring()
+    world.hosts["h2"].settings = replace(world.hosts["h2"].settings, routes="direct")
+    restart(world, "h2", run_ms=3_000)
+
+    sees(world, "h2", OtherPath(RANGE, "tun0"))
+
+    assert f"the range {RANGE} gets no routes, as it is the network of h2 (tun0)" in str(warnings(world, "h2"))
+
+
 def test_a_lease_that_is_older_than_the_news_stays_and_is_counted() -> None:
     world = ring()
     owner = owner_of_lan(world)
