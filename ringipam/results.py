@@ -684,6 +684,8 @@ class UsedDict(TypedDict):
     """If so, the exclusion returns while a host still has the option."""
     foreign: list[str]
     """The foreign prefixes that overlap it now."""
+    changed: bool
+    """False if the request was a repetition."""
 
 
 class PastLeaseDict(TypedDict):

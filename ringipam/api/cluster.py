@@ -168,6 +168,7 @@ class UsedReport(Report):
     prefix: str
     was_excluded: Annotated[bool, about("If so, the exclusion returns while a host still has the option.")]
     foreign: Annotated[list[str], about("The foreign prefixes that overlap it now.")]
+    changed: Annotated[bool, about("False if the request was a repetition.")]
 
 
 @served("POST /v1/ranges/use", "use_prefix", "admin")

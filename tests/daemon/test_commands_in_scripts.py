@@ -58,6 +58,8 @@ REPEATED = (
     "network create red",
     "network remove red --if-needed",
     "range add 10.40.0.0/16 --yes --if-needed",
+    "range use 10.40.0.0/16 --yes",
+    "range use 10.40.0.0/16 --undo",
     "range drain 10.40.0.0/16 --if-needed",
     "range retire 10.40.0.0/16",
     "range restore 10.40.0.0/16 --yes",

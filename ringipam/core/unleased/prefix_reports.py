@@ -126,11 +126,13 @@ class PrefixReports(Part):
             wanted[EXCLUDED.name(prefix)] = ""
         if not verb.undo and prefix in self.ranges.later:
             wanted[ROUTED.name(prefix)] = "1"
-        self.shared.change({name: text for name, text in wanted.items() if text != self.shared.contents.get(name, "")})
+        changes = {name: text for name, text in wanted.items() if text != self.shared.contents.get(name, "")}
+        self.shared.change(changes)
         self._update()
         still = [report for report in self.pools.foreign.reports if report.prefix.range.intersect(prefix.range)]
         was_excluded = any(report.reason == "excluded" for report in reports)
-        self.effects.reply(request, UsedReport(str(prefix), was_excluded, list(map(str, by_prefix(still)))))
+        answer = UsedReport(str(prefix), was_excluded, list(map(str, by_prefix(still))), bool(changes))
+        self.effects.reply(request, answer)
 
     # ── reading and writing ──────────────────────────────────────────────────────────────────────
 
