@@ -121,9 +121,9 @@ def test_a_vpn_that_appears_over_running_containers_takes_them_only_from_its_own
 
     laptop.run(f"ip route add {vpn} via 100.64.0.1")
 
+    until("the owner has heard of the VPN", lambda: foreign(owner) == {vpn: "router"}, WAIT_S)
     of_owner.settle()
     of_third.settle({address: through(owner)})
-    assert foreign(owner) == {vpn: "router"}
     newer = start_container(owner, "newer").addresses[0]
     assert not is_in(newer, vpn)
     into_vpn = dict.fromkeys((server, address), Way("vpn", "100.64.0.1"))

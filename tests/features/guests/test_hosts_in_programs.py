@@ -421,8 +421,8 @@ def test_a_node_without_rights_tells_of_its_lan_but_not_of_its_programs_route_to
         with host.program(source) as program:
             address = program.stdout.readline().strip()
             assert ip_address(address) not in ip_network(lan)
+            until("the owner has heard of the LAN", lambda: foreign(owner) == {lan: "card"})
             of_owner.settle()
-            assert foreign(owner) == {lan: "card"}
             of_host.check({str(lease.address): through(owner)})
             until("the guest answers", lambda: reaches(host.namespace, lease.address))
             program.communicate("\n", 60)
