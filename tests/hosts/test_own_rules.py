@@ -83,6 +83,17 @@ def test_the_default_of_a_called_chain_is_overridden_but_not_its_rules(host: Hos
     assert "RINGIPAM" not in run(*host.inside, "iptables", "-S")
 
 
+@pytest.mark.parametrize("call", ["-j PROTECT", "-g PROTECT"])
+def test_a_drop_behind_a_return_for_other_targets_is_a_rule_and_our_older_call_leaves_it(host: Host, call: str) -> None:
+    others = "! -d 10.32.0.7/32 -j RETURN"
+    protect = (f"-A PROTECT {rule}" for rule in (others, OURS, "-j DROP"))
+    restore(host, "-A RINGIPAM-6783 -j RETURN", *protect, f"-A FORWARD {OURS}", f"-A FORWARD {call}")
+
+    assert look(host) == []
+    assert chain(host) == [call, OURS]
+    assert chain(host, "PROTECT")[:2] == [others, "-j DROP"]
+
+
 def test_a_chain_that_also_guards_the_host_gets_no_rule_of_ours(host: Host) -> None:
     restore(host, "-A BOTH -p tcp --dport 22 -j ACCEPT", "-A BOTH -j DROP", "-A FORWARD -j BOTH", "-A INPUT -j BOTH")
     assert look(host) == []
@@ -210,6 +221,13 @@ def test_in_nftables_the_default_of_a_called_chain_is_overridden(host: Host) -> 
 
     inside(host.namespace, nftables.withdraw)
     assert "ringipam" not in nft(host, "list ruleset")
+
+
+def test_in_nftables_a_drop_behind_a_return_for_other_targets_is_a_rule(host: Host) -> None:
+    mine(host, "jump inner; reject", "chain inner { ip daddr != 10.32.0.7 return; drop; }")
+
+    assert look_at_nftables(host) == []
+    assert (order(host), order(host, "inner")) == (["jump", "ours", "reject"], ["ip", "drop"])
 
 
 def test_a_chain_to_which_a_map_may_lead_the_hosts_own_packets_gets_no_rule_of_ours(host: Host) -> None:

@@ -6,13 +6,14 @@
     reject                       a default, like the policy: it drops all that is left
 
 A default can be at the end of a called chain, behind further rules. Then we also stand in that chain. A rule that drops
-everything, and that somebody has put in front of ours, is meant for our packets too.
+everything, and that somebody has put in front of ours, is meant for our packets too. A drop behind a return that tests
+the target is a rule as well: `ip daddr != 10.32.0.7 return; drop` says the same as the first line above.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from ringipam.kernel.filter.read import Rule, RulesOf, Verdict
+from ringipam.kernel.filter.read import Field, Rule, RulesOf, Verdict
 
 HARMLESS = Verdict.NONE, Verdict.ACCEPT
 
@@ -22,6 +23,10 @@ Places = dict[str, int]
 
 def _is_no_program(_chain: str) -> bool:
     return False
+
+
+def _returns_by_target(rule: Rule) -> bool:
+    return rule.verdict is Verdict.RETURN and any(condition.field is Field.TARGET for condition in rule.conditions)
 
 
 class Ruleset(NamedTuple):
@@ -37,8 +42,11 @@ class Ruleset(NamedTuple):
         """Return our place in this chain, and in the called chains that have a default."""
         found: Places = {}
         place = 0
+        has_chosen_targets = False
         for index, rule in enumerate(self.rules_of(chain)):
-            if self._has_a_place_for_us(rule):
+            if has_chosen_targets or _returns_by_target(rule):
+                has_chosen_targets = True
+            elif self._has_a_place_for_us(rule):
                 found |= self.places(rule.called)
             elif self._is_default(rule) and index >= self.present.get(chain, 0):
                 break
@@ -74,7 +82,7 @@ class Ruleset(NamedTuple):
         for inner in self._deciding(rule.called):
             if self._drops_the_rest(inner):
                 return True
-            if not inner.conditions and inner.verdict is not Verdict.JUMP:
+            if _returns_by_target(inner) or (not inner.conditions and inner.verdict is not Verdict.JUMP):
                 return False
         return False
 

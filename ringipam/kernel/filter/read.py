@@ -80,7 +80,7 @@ class Firewall(NamedTuple):
         return self.chains.get(chain, UNREADABLE)
 
 
-IPTABLES_WORD = re.compile(r'"(?:\\.|[^"\\])*"|(?<=--tcp-flags )\S+ \S+|\S+')
+IPTABLES_WORD = re.compile(r'"(?:\\.|[^"\\])*"|(?<=--tcp-flags |--match-set )\S+ \S+|\S+')
 IPTABLES_FIELDS = {
     **dict.fromkeys(("-s", "--src-range"), Field.SOURCE),
     **dict.fromkeys(("-d", "--dst-range"), Field.TARGET),
@@ -185,8 +185,9 @@ def _iptables_condition(option: str, value: str, *, is_negated: bool) -> Conditi
         tested, wanted = value.split()
         fits = wanted == ("SYN" if "SYN" in tested else "NONE")
         return Condition(Field.RARE, is_negated=fits != is_negated)
-    if option == "--match-set":  # or of targets: either way it singles out some addresses
-        return Condition(Field.SOURCE, [f"@{value}"], is_negated)
+    if option == "--match-set":
+        name, ends = value.split()
+        return Condition(Field.TARGET if ends.startswith("dst") else Field.SOURCE, [f"@{name}"], is_negated)
     field = IPTABLES_FIELDS.get(option, Field.RARE if value in RARE_VALUES else Field.OPAQUE)
     if field in (Field.ARRIVAL, Field.EXIT):
         return Condition(field, [value.replace("+", "*")], is_negated)
