@@ -140,6 +140,7 @@ def _open_cni(host: Host) -> AbstractAsyncContextManager[Sequence[Route]]:
         wait_after_reboot=host.node.wait_after_reboot,
         files=host.node.files,
         uplinks=Uplinks(),
+        before_pod=host.before_pod,
     )
 
 

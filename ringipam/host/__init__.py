@@ -8,7 +8,7 @@ API, and leaves them in the reverse order. A feature runs its tasks with `upkeep
 It may also define `for_this_host(config)`, which returns the configuration with what the feature decides at a start.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -52,6 +52,23 @@ class Routing(NamedTuple):
     is_tunnelled: bool = False
 
 
+class PodNetwork(NamedTuple):
+    """What the main plugin of a CNI call needs of this host's forwarding."""
+
+    families: Collection[int] = ()
+    """Those for which it switches forwarding on."""
+    bridge: str = ""
+    by_routes: Collection[Cidr] = ()
+    """The subnets whose addresses are unique by routes. Routers deliver their packets, from anywhere."""
+
+
+BeforePod = Callable[[PodNetwork], Awaitable[None]]
+
+
+async def prepare_nothing(network: PodNetwork) -> None:
+    pass
+
+
 def _nobody_is_offline(address: int) -> bool:
     return False
 
@@ -93,6 +110,8 @@ class Host:
         self.dns: Resolver | None = None
         self.is_offline: Callable[[int], bool] = _nobody_is_offline
         """Whether an address belongs to a guest that may not reach the outside."""
+        self.before_pod: BeforePod = prepare_nothing
+        """Called before each ADD of CNI. Raises NotReadyError."""
         self.tunnel_mtu: Callable[[], Awaitable[int | None]] | None = None
         """Returns None unless the packets of containers go through tunnels."""
         self.follow_containers: Callable[[Callable[[Mapping[int, Endpoint]], None]], Awaitable[None]]

@@ -21,12 +21,12 @@ def _of_guests() -> Iterator[str]:
     with suppress(OSError):
         tables = (name for name in own_tables() if name.endswith("-guests"))
         listed = "".join(output_of("nft", "list", "table", "inet", name) for name in tables)
-    if listed:
+    if "chain from_guests" in listed:
         yield 'guests reach no service of a host, and only containers and hosts reach them: `reach="hosts"` opens that'
     if "chain no_router" in listed:
         yield (
-            "the first guest has switched forwarding on, so this host routes for no other machine: to make it a router,"
-            " switch forwarding on in /etc/sysctl.d, and reboot"
+            "the first guest or pod has switched forwarding on, so this host routes for no other machine: to make it a"
+            " router, switch forwarding on in /etc/sysctl.d, and reboot"
         )
 
 

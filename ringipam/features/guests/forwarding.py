@@ -1,4 +1,4 @@
-"""Remembers which interfaces forwarded nothing before the first guest, so that the host does not become their router.
+"""Remembers which interfaces forwarded nothing before the first guest or pod, so that the host is not their router.
 
 The kernel has one switch for all interfaces. Like that switch, the note holds until the next boot.
 """
@@ -8,10 +8,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from msgspec import DecodeError, Struct, json
+from msgspec.structs import replace
 
-from ringipam.features.guests.table import Cards
+from ringipam.host import PodNetwork
 from ringipam.kernel import guests, links
 from ringipam.kernel.netlink import Netlink
+from ringipam.model.address import Cidr
 from ringipam.node.boot_id import boot_id
 from ringipam.node.store.files import replace_file
 
@@ -19,42 +21,63 @@ FILE = "guests-forwarding"
 """In the data directory."""
 OF_CONTAINERS = "veth", "ringipam"
 """The names of these interfaces begin so. They are no way for other machines."""
+SWITCHES = {4: "/proc/sys/net/ipv4/conf/{}/forwarding", 6: "/proc/sys/net/ipv6/conf/{}/force_forwarding"}
+"""They let one interface forward while the switch for all is off. IPv6 has one since Linux 6.17."""
 
 
-class _Note(Struct):
-    boot: str
-    cards: dict[int, dict[str, bool]]
+class Note(Struct, frozen=True):
+    boot: str = ""
+    cards: dict[int, dict[str, bool]] = {}
+    """By family."""
+    pod_bridges: frozenset[str] = frozenset()
+    by_routes: frozenset[Cidr] = frozenset()
 
 
 class Forwarding:
     def __init__(self, data_dir: Path) -> None:
         self._file = data_dir / FILE
-        self.cards: dict[int, Cards] = {}
-        """By family. It is a new object after each change."""
+        self.note = Note()
         with suppress(OSError, DecodeError):  # there is none, or it is damaged
-            note = json.decode(self._file.read_bytes(), type=_Note)
+            note = json.decode(self._file.read_bytes(), type=Note)
             if note.boot == boot_id():
-                self.cards = {family: cards for family, cards in note.cards.items() if guests.is_forwarding(family)}
+                cards = {family: cards for family, cards in note.cards.items() if guests.is_forwarding(family)}
+                self.note = replace(note, cards=cards)
 
-    def note(self, families: Iterable[int]) -> None:
-        """Call this before forwarding is switched on for these families. Blocks, and raises OSError."""
-        cards = self.cards | {family: _idle_cards(family) for family in families}
-        note = _Note(boot_id(), {family: dict(found) for family, found in cards.items()})
-        replace_file(self._file, json.encode(note))
-        self.cards = cards
+    def lacks(self, network: PodNetwork) -> bool:
+        """Return whether the note must change before this network is wired. Raises OSError."""
+        if switched_off(network.families):
+            return True
+        return bool(self.note.cards) and self._with(network) != self.note
+
+    def add(self, network: PodNetwork) -> None:
+        """Call this before the network is wired. Blocks, and raises OSError."""
+        cards = self.note.cards | {family: _idle_cards(family) for family in switched_off(network.families)}
+        note = replace(self._with(network), boot=boot_id(), cards=cards)
+        if note != self.note:
+            replace_file(self._file, json.encode(note))
+            self.note = note
+
+    def _with(self, network: PodNetwork) -> Note:
+        bridges = self.note.pod_bridges
+        if network.bridge:
+            bridges |= {network.bridge}
+        return replace(self.note, pod_bridges=bridges, by_routes=self.note.by_routes.union(network.by_routes))
 
 
-def _idle_cards(family: int) -> Cards:
+def switched_off(families: Iterable[int]) -> list[int]:
+    return [family for family in families if not guests.is_forwarding(family)]
+
+
+def _idle_cards(family: int) -> dict[str, bool]:
     with Netlink() as netlink:
         found = guests.all_links(netlink)
     return {link.name: link.kind == "bridge" for link in found if _is_idle_card(link.name, family)}
 
 
 def _is_idle_card(name: str, family: int) -> bool:
-    if (
-        name.startswith(OF_CONTAINERS) or links.OF_ENGINES.fullmatch(name) or '"' in name
-    ):  # nft has no way to quote that
+    can_be_quoted = '"' not in name
+    if name.startswith(OF_CONTAINERS) or links.OF_ENGINES.fullmatch(name) or not can_be_quoted:
         return False
-    with suppress(FileNotFoundError):  # it has gone, or has no IPv4
-        return family == 6 or Path("/proc/sys/net/ipv4/conf", name, "forwarding").read_text().strip() == "0"
+    with suppress(FileNotFoundError):  # it has gone, or has no such switch
+        return Path(SWITCHES[family].format(name)).read_text().strip() == "0"
     return True

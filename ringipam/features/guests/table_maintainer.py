@@ -1,5 +1,6 @@
 """Keeps the table of the guests' rules. It observes the ring and the host, and table.py says what follows from that."""
 
+import shutil
 from collections.abc import Collection
 from contextlib import suppress
 
@@ -7,12 +8,11 @@ import trio
 
 from ringipam.core.peer import Peer
 from ringipam.errors import NotReadyError
-from ringipam.features.guests.forwarding import Forwarding
+from ringipam.features.guests.forwarding import Forwarding, switched_off
 from ringipam.features.guests.table import TablePlan
-from ringipam.host import Host, Routing
+from ringipam.host import Host, PodNetwork, Routing
 from ringipam.host.addresses import addresses_of_hosts, version_of_hosts
 from ringipam.host.upkeep import Problems, next_change, running
-from ringipam.kernel import guests
 from ringipam.kernel.exits import InterfaceChanges, read_interfaces
 from ringipam.kernel.filter.loop import Pace, follow_rules
 from ringipam.kernel.filter.table import OwnTable
@@ -31,6 +31,7 @@ class Observer:
     def __init__(self, host: Host, forwarding: Forwarding) -> None:
         self._host = host
         self._forwarding = forwarding
+        self.has_guests = False
         self._bridges: list[str] = []
         self._plan: TablePlan | None = None
         self._planned_for: object = None
@@ -45,7 +46,8 @@ class Observer:
     def _update(self, peer: Peer) -> None:
         host = self._host
         routing = host.routing or Routing()
-        inputs = peer.state, version_of_hosts(peer), host.node.ranges, routing, self._bridges, self._forwarding.cards
+        note = self._forwarding.note
+        inputs = peer.state, version_of_hosts(peer), host.node.ranges, routing, self._bridges, note, self.has_guests
         if inputs != self._planned_for:
             self._planned_for = inputs
             self._plan = TablePlan(
@@ -55,7 +57,10 @@ class Observer:
                 own_server=parse_address(host.dns.address) if host.dns else None,
                 name_servers=[parse_address(text) for pool in peer.planned.pools.special.values() for text in pool.dns],
                 bridges=[name for name in self._bridges if name not in routing.uplinks],
-                cards=self._forwarding.cards,
+                cards=note.cards,
+                pod_bridges=note.pod_bridges,
+                by_routes=note.by_routes,
+                has_guests=self.has_guests,
                 is_alone=not peer.state.members.others(),
             )
 
@@ -69,12 +74,13 @@ class Observer:
 
 
 class TableMaintainer:
-    """Writes the table for the first guest, and again when its plan changes or another program removes it."""
+    """Writes the table for the first guest or pod, and again when its plan changes or another program removes it."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, *, has_guests: bool) -> None:
         self._host = host
         self._forwarding = Forwarding(host.config.data_dir)
         self._observer = Observer(host, self._forwarding)
+        self._observer.has_guests = has_guests
         self._table = OwnTable(host.port, "guests")
         self._written: TablePlan | None = None
         self._writing = trio.Lock()
@@ -82,27 +88,37 @@ class TableMaintainer:
         self._problems = Problems()
         host.warn_by(lambda: list(self._problems.values()))
         self.is_wanted = trio.Event()
-
-    @property
-    def has_switched_forwarding_on(self) -> bool:
-        return bool(self._forwarding.cards)
+        if (has_guests or self._forwarding.note.cards) and host.config.routes != "off":
+            self.is_wanted.set()
 
     async def ensure(self, families: Collection[int]) -> None:
         """Return once the table is ready for a guest with addresses of these families. Raises NotReadyError."""
-        is_ready = await self._note_forwarding(families)
+        self._observer.has_guests = True
+        if not await self._prepare(PodNetwork(families)):
+            raise NotReadyError("; ".join(self._problems.values()))
+
+    async def before_pod(self, network: PodNetwork) -> None:
+        """Return once a main plugin may switch forwarding on. Raises NotReadyError, and OSError in a shortage."""
+        if self._host.config.routes == "off" or not self._forwarding.lacks(network) or shutil.which("nft") is None:
+            return
+        if not await self._prepare(network) and switched_off(network.families):
+            raise NotReadyError("; ".join(self._problems.values()))
+
+    async def _prepare(self, network: PodNetwork) -> bool:
+        """Returns whether the table is ready."""
+        is_ready = await self._note_forwarding(network)
         if is_ready and (self._written is None or self._written != self._observer.plan()):
             is_ready = await self._apply()
-        if not is_ready:
-            raise NotReadyError("; ".join(self._problems.values()))
-        self.is_wanted.set()
+        if is_ready:
+            self.is_wanted.set()
+        return is_ready
 
-    async def _note_forwarding(self, families: Collection[int]) -> bool:
+    async def _note_forwarding(self, network: PodNetwork) -> bool:
         """The caller switches forwarding on after the answer."""
         with self._problems.reporting("forwarding"):
-            if not all(map(guests.is_forwarding, families)):
+            if self._forwarding.lacks(network):
                 async with self._writing:
-                    off = [family for family in families if not guests.is_forwarding(family)]
-                    await in_worker(self._forwarding.note, off)
+                    await in_worker(self._forwarding.add, network)
             return True
         return False
 

@@ -22,6 +22,10 @@ UNNAMED = "cni0"
 """The bridge of a configuration that names none."""
 
 
+def bridge_of(network: NetworkConfig) -> str:
+    return str(main_keys(network).get("bridge") or UNNAMED)
+
+
 async def kept_first(
     network: NetworkConfig, default: tuple[Cidr, ...], closed: Sequence[Cidr], leases: Attachments
 ) -> tuple[Cidr, ...]:
@@ -34,7 +38,7 @@ async def kept_first(
         return default
     own = [lease for lease in await leases.of() if lease.labels.get(NETWORK) == network.name]
     main = main_keys(network)
-    bridge = str(main.get("bridge") or UNNAMED)
+    bridge = bridge_of(network)
 
     def is_kept(subnet: Cidr) -> bool:
         is_closed = subnet.family == 4 and any(cidr.range.covers(subnet.range) for cidr in closed)

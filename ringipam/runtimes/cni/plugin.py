@@ -9,7 +9,7 @@ import trio
 
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.errors import NoSpaceError, NotReadyError, OutOfRangeError, RequestTimeoutError, RingIpamError
-from ringipam.host import Resolver
+from ringipam.host import BeforePod, PodNetwork, Resolver, prepare_nothing
 from ringipam.kernel.routes import may_change_routes
 from ringipam.kernel.shortage import SHORTAGES, refusal
 from ringipam.model.address import Cidr, address_text, to_address
@@ -17,7 +17,7 @@ from ringipam.model.attachment import ASKED_FOR, BOOT, INTERFACE, NETNS, NETNS_I
 from ringipam.model.lease import Lease
 from ringipam.runtimes.cni import results, routetable
 from ringipam.runtimes.cni.attachments import Attachments
-from ringipam.runtimes.cni.bridges import kept_first
+from ringipam.runtimes.cni.bridges import bridge_of, kept_first
 from ringipam.runtimes.cni.call import Call, NetworkConfig, asked_version, brief, check_names, parse_call, read_network
 from ringipam.runtimes.cni.errors import (
     ATTACHED,
@@ -38,6 +38,7 @@ from ringipam.runtimes.cni.ranges import (
     Pod,
     RangeSet,
     is_by_namespace,
+    is_gateway_bridge,
     range_with,
     read_ipam,
     read_sets,
@@ -76,7 +77,9 @@ class Plugin:
         search_on: SearchOn = search_nowhere,
         resolver: Resolver | None = None,
         uplinks: Uplinks | None = None,
+        before_pod: BeforePod = prepare_nothing,
     ) -> None:
+        self._before_pod = before_pod
         self._uplinks = uplinks
         self._resolver = resolver
         self._search_on = search_on
@@ -84,7 +87,7 @@ class Plugin:
         self.leftovers = Leftovers(attachments)
         self._leases = attachments
         self._issuer = Issuer(attachments, uplinks)
-        self._route_table = routetable.RouteTable(attachments)
+        self._route_table = routetable.RouteTable(attachments, before_pod)
         self._reads = trio.CapacityLimiter(READS_AT_ONCE)
         self._default: tuple[Cidr, ...] = ()
         self._has_closed = False
@@ -159,6 +162,7 @@ class Plugin:
         requested = read_requested(network, args, sets)
         if self._uplinks is not None:
             self._uplinks.check_forwarding(sets, network.version)
+        await self._before_pod(_pod_network(network, ipam, sets))
         if parent := _parent(network):
             parents = frozenset((source.subnet, parent) for ranges in sets for source in ranges)
             await self._search_on(f"cni/{network.name}", parents)
@@ -367,6 +371,14 @@ def _pod(call: Call, network: NetworkConfig) -> Pod | None:
     """Return the pod of a call, if its Kubernetes namespace chooses the pools."""
     args = split_args(call.args) if is_by_namespace(network) else {}
     return Pod(namespace, args.get("K8S_POD_NAME", "")) if (namespace := args.get("K8S_POD_NAMESPACE")) else None
+
+
+def _pod_network(network: NetworkConfig, ipam: Ipam, sets: Sequence[RangeSet]) -> PodNetwork:
+    sources = [source for ranges in sets for source in ranges]
+    families = {source.subnet.family for source in sources if source.host_is_gateway}
+    bridge = bridge_of(network) if is_gateway_bridge(network) else ""
+    by_routes = [source.subnet for source in sources] if ipam.settle_ms else []
+    return PodNetwork(families, bridge, by_routes)
 
 
 def _parent(network: NetworkConfig) -> str:

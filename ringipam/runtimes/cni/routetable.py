@@ -19,6 +19,7 @@ import trio
 
 from ringipam.api.leases import Leased
 from ringipam.errors import RequestError
+from ringipam.host import BeforePod, PodNetwork
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import ROUTE_TABLE, Route, delete_route, put_route, way_to
 from ringipam.model.address import Cidr, Range, enclosing, family_of, parse_interface, parse_subnet
@@ -50,7 +51,8 @@ def network_of(call: Call) -> NetworkConfig:
 
 
 class RouteTable:
-    def __init__(self, attachments: Attachments) -> None:
+    def __init__(self, attachments: Attachments, before_pod: BeforePod) -> None:
+        self._before_pod = before_pod
         self._leases = attachments
 
     async def answer(self, call: Call, network: NetworkConfig) -> bytes:
@@ -72,6 +74,7 @@ class RouteTable:
         self, call: Call, network: NetworkConfig, args: Mapping[str, str], subnet: Cidr, named: int | None
     ) -> bytes:
         link = _link(args)
+        await self._before_pod(PodNetwork(by_routes=[subnet]))
         source = AddressRange(subnet, _span(args, subnet, named), None, host_is_gateway=False)
         labels = {VIA: "cni", SET: "0", CALL: secrets.token_hex(8)} | (
             {BOOT: self._leases.boot} if self._leases.boot else {}

@@ -8,7 +8,7 @@ from http import HTTPStatus
 import trio
 
 from ringipam.errors import RingIpamError
-from ringipam.host import Resolver
+from ringipam.host import BeforePod, Resolver, prepare_nothing
 from ringipam.log import get_logger
 from ringipam.model.config import Config
 from ringipam.node.file_changes import FileChanges
@@ -84,6 +84,7 @@ async def open_cni(
     wait_after_reboot: Callable[[], Awaitable[None]] | None = None,
     files: FileChanges | None = None,
     uplinks: Uplinks | None = None,
+    before_pod: BeforePod = prepare_nothing,
 ) -> AsyncIterator[tuple[Route, ...]]:
     """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone.
 
@@ -92,7 +93,7 @@ async def open_cni(
     """
     attachments = Attachments(asker, machine)
     directory = config.cni_directory
-    plugin = Plugin(attachments, directory, search_on, resolver, uplinks)
+    plugin = Plugin(attachments, directory, search_on, resolver, uplinks, before_pod)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:

@@ -1,11 +1,13 @@
 """Hosts in network namespaces whose guests a test connects, and programs that run there."""
 
+import json
 import os
 import socket
 import subprocess
 import sys
 import textwrap
 from contextlib import suppress
+from pathlib import Path
 
 from lab import Host, entering, run
 
@@ -13,6 +15,7 @@ from ringipam import Client
 from ringipam.kernel.namespaces import add_namespace, inside
 
 RANGES = ("10.32.0.0/16", "fd00:32::/64")
+PLUGINS = Path("/usr/lib/cni")
 
 
 class ClientOnHost:
@@ -85,6 +88,44 @@ class GuestHost(Host):
                 process.kill()
         assert process.returncode == 0, self.log
         return output.splitlines()
+
+
+class Pods:
+    """Connects namespaces to the network of `cni install`, as a runtime does. Each pod asks for `address`."""
+
+    def __init__(self, host, address, *options):
+        self._host = host
+        self._address = address
+        self._plugins = host.directory / "bin"
+        networks = host.directory / "net.d"
+        places = "--bin-dir", self._plugins, "--conf-dir", networks, "--socket", host.socket
+        self._plugins.mkdir()
+        for plugin in PLUGINS.iterdir():
+            (self._plugins / plugin.name).symlink_to(plugin)
+        install = sys.executable, "-m", "ringipam", "cni", "install", *map(str, places), *options
+        run(*host.inside, *install, "--cni-dir", str(host.data / "cni"))
+        network = json.loads(next(networks.iterdir()).read_text())
+        self._head = {"name": network["name"], "cniVersion": network["cniVersion"]}
+        self._main = network["plugins"][0]
+
+    def call(self, command, namespace, plugin=None):
+        config = (plugin or self._main) | self._head
+        variables = {"COMMAND": command, "CONTAINERID": namespace, "NETNS": f"/run/netns/{namespace}"}
+        variables |= {"IFNAME": "eth0", "PATH": self._plugins, "ARGS": f"IgnoreUnknown=1;IP={self._address}"}
+        settings = [f"CNI_{name}={value}" for name, value in variables.items()]
+        program = str(self._plugins / config["type"])
+        return run(*self._host.inside, "env", *settings, program, input_text=json.dumps(config))
+
+    def add(self, *published):
+        """Return the pod's namespace. `portmap` leads the `published` ports of UDP to its port 5000."""
+        namespace = self._host.new_namespace()
+        result = json.loads(self.call("ADD", namespace))
+        assert self._address in shell(namespace, "ip address")
+        if published:
+            ports = [{"hostPort": port, "containerPort": 5000, "protocol": "udp"} for port in published]
+            portmap = {"type": "portmap", "runtimeConfig": {"portMappings": ports}, "prevResult": result}
+            self.call("ADD", namespace, portmap)
+        return namespace
 
 
 def shell(namespace, script):

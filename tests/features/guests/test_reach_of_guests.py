@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from daemons import until, warnings
-from guest_hosts import RANGES, GuestHost, reaches, shell, udp_in
+from guest_hosts import RANGES, GuestHost, Pods, reaches, shell, udp_in
 from lab import RINGIPAM, Lab, entering
 
 from ringipam.kernel.namespaces import inside
@@ -227,6 +227,23 @@ def test_the_first_guest_makes_its_host_no_router_also_after_a_restart_without_g
     assert reached(machine, private) == set()
 
 
+@pytest.mark.needs("iptables", "cni:ptp", "cni:bridge", "cni:portmap")
+@pytest.mark.parametrize("network", ["routed", "bridge"])
+def test_the_first_pod_makes_its_host_no_router_and_meets_no_rule_for_guests(between, network):
+    host, machine, private = between
+    address = "10.32.0.9"
+    host.launch()
+    host.client.prime()
+
+    pod = Pods(host, address, "--network", network).add()
+
+    with serving(pod):
+        until("the host reaches its pod", lambda: reached(host.namespace, {address}))
+        until("the pod reaches the second card", lambda: reached(pod, {"172.20.0.2"}))
+        assert reached(machine, {address, *private}) == set()
+    assert "from_guests" not in host.sh("nft list ruleset")
+
+
 def test_an_offline_guest_of_a_lone_host_sends_nothing_by_the_default_route(between):
     host, machine, _ = between
     unused = "10.32.77.77"
@@ -252,6 +269,18 @@ def test_a_host_that_was_a_router_stays_one(between):
     start(host, "first")
 
     until("the machine reaches the second card", lambda: reached(machine, private) == private)
+
+
+def test_cards_that_were_forced_to_forward_ipv6_go_on(between):
+    host, machine, private = between
+    if not Path("/proc/sys/net/ipv6/conf/all/force_forwarding").exists():
+        pytest.skip("needs Linux 6.17")
+    host.sh("sysctl -qw net.ipv6.conf.br0.force_forwarding=1 net.ipv6.conf.eth1.force_forwarding=1")
+    host.launch()
+
+    start(host, "first")
+
+    until("the machine reaches the second card by IPv6 alone", lambda: reached(machine, private) == {"fd20::2"})
 
 
 def test_guests_are_closed_if_the_daemon_or_the_client_is_of_the_release_before(between, tmp_path, monkeypatch):

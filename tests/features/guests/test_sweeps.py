@@ -1,23 +1,19 @@
 """The next holder of an address gets nothing of the last one, as the daemon deletes the tracked connections."""
 
-import json
 import signal
 import subprocess
-import sys
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 from daemons import until, warnings
-from guest_hosts import RANGES, GuestHost, shell, udp_in
-from lab import Lab, run
+from guest_hosts import RANGES, GuestHost, Pods, udp_in
+from lab import Lab
 
 from ringipam.kernel import conntrack
 from ringipam.kernel.namespaces import inside
 from ringipam.model.address import address_text, parse_address
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.needs("nft", "ip"), pytest.mark.feature("routes")]
-PLUGINS = Path("/usr/lib/cni")
 POOLS = {"four": {"cidr": "10.32.9.0/30", "exclude": ["10.32.9.2"]}}
 ONLY = "10.32.9.1"
 """The only address of the pool."""
@@ -155,42 +151,13 @@ def test_a_host_sweeps_an_address_that_it_gives_to_another_host(lab):
     until("the connection is gone", lambda: ONLY not in tracked(host))
 
 
-class Pods:
-    """Connects namespaces with the plugin `ptp`, as a runtime does."""
-
-    def __init__(self, host):
-        self._host = host
-        self._plugins = host.directory / "bin"
-        networks = host.directory / "net.d"
-        places = "--bin-dir", self._plugins, "--conf-dir", networks, "--socket", host.socket
-        self._plugins.mkdir()
-        for plugin in PLUGINS.iterdir():
-            (self._plugins / plugin.name).symlink_to(plugin)
-        install = sys.executable, "-m", "ringipam", "cni", "install", *map(str, places)
-        run(*host.inside, *install, "--cni-dir", str(host.data / "cni"))
-        network = json.loads(next(networks.iterdir()).read_text())
-        self._config = network["plugins"][0] | {"name": network["name"], "cniVersion": network["cniVersion"]}
-
-    def call(self, command, namespace):
-        variables = {"COMMAND": command, "CONTAINERID": namespace, "NETNS": f"/run/netns/{namespace}"}
-        variables |= {"IFNAME": "eth0", "PATH": self._plugins, "ARGS": f"IgnoreUnknown=1;IP={ONLY}"}
-        settings = [f"CNI_{name}={value}" for name, value in variables.items()]
-        run(*self._host.inside, "env", *settings, str(self._plugins / "ptp"), input_text=json.dumps(self._config))
-
-    def add(self):
-        namespace = self._host.new_namespace()
-        self.call("ADD", namespace)
-        assert ONLY in shell(namespace, "ip address")
-        return namespace
-
-
 @pytest.mark.needs("iptables", "cni:ptp", "cni:portmap")
 def test_a_pod_gets_nothing_of_the_last_one(lab):
     host, outside = lab.hosts
     lab.ranges = RANGES[:1]
     host.launch()
     host.client.prime()
-    pods = Pods(host)
+    pods = Pods(host, ONLY)
     first = pods.add()
 
     with stream_to(first, ONLY, outside) as for_the_first:
@@ -209,7 +176,7 @@ def test_a_daemon_without_the_right_to_sweep_warns_and_issues(lab):
     host.daemon = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     until("the daemon answers", host.answers, 60)
     host.client.prime()
-    pods = Pods(host)
+    pods = Pods(host, ONLY)
     first = pods.add()
     assert "tracked connections" not in warnings(host)
 
