@@ -75,6 +75,7 @@ def traces(host: TunnelHost) -> list[str]:
     """Return what there is of a tunnel on a host, apart from its leases."""
     listings = "ip -o link", "ip -4 route", "ip -6 route", "iptables-save", "ip6tables-save", "nft list ruleset"
     lines = [line for listing in listings for line in host.run(listing).splitlines()]
+    lines = [line for line in lines if line != f"table inet {INTERFACE} {{"]  # the table of the seal has the same name
     programs = [run("ps", "-o", "comm=", str(process), check=False) for process in processes(host.namespace)]
     return [
         *(

@@ -22,9 +22,7 @@ class Chain(Enum):
     PORTS_ARRIVING = "arriving", "nat", "prerouting", -101  # other programs translate their ports at -100
     PORTS_BEFORE_ROUTING = "before_routing", "filter", "prerouting", -99
     SOURCES = "sources", "filter", "prerouting", -95  # after the translation of published ports
-    NETWORKS = "networks", "filter", "prerouting", -90
-    TENANTS = "tenants", "filter", "prerouting", -90
-    DOCKER_NETWORKS = "docker", "filter", "prerouting", -90
+    ZONES = "zones", "filter", "prerouting", -90
 
     GUESTS_TO_THIS_HOST = "to_this_host", "filter", "input", -10
     PORTS_TO_LOOPBACK = "to_loopback", "filter", "input", 150
@@ -33,15 +31,16 @@ class Chain(Enum):
     FROM_GUESTS = "from_guests", "filter", "forward", -10
     TO_GUESTS = "to_guests", "filter", "forward", -10
     NO_ROUTER = "no_router", "filter", "forward", -10
+    SEAL_FORWARDED = "seal_forwarded", "filter", "forward", 0
 
     PORTS_FROM_LOOPBACK = "from_loopback", "filter", "output", -150
     PORTS_FROM_THIS_HOST = "from_this_host", "nat", "output", -101
+    SEAL = "seal", "filter", "output", 0  # only this hook tells a host's own packets from forged ones
 
     PORTS_ENDED = "ended", "filter", "postrouting", 0
-    # The next four come before the tables of other programs, which keep the source among containers at 100.
+    # The next three come before the tables of other programs, which keep the source among containers at 100.
     PORT_SOURCES = "sources", "nat", "postrouting", 97
-    NETWORK_SERVICES = "services", "nat", "postrouting", 98
-    TENANT_SERVICES = "tenant_services", "nat", "postrouting", 98
+    SERVICES = "services", "nat", "postrouting", 98
     TUNNEL_ENTERING = "entering", "nat", "postrouting", 99
     GUESTS_LEAVING = "leaving", "nat", "postrouting", 100
 

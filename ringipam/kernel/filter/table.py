@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ringipam.kernel.filter.changes import Difference, TableSockets
+from ringipam.kernel.filter.counters import read_counters, with_counters
 from ringipam.kernel.filter.nftables import MARK, has_own_table, own_tables
 from ringipam.kernel.filter.text import block
 from ringipam.kernel.programs import output_of
@@ -39,9 +40,9 @@ class OwnTable:
         self._listed = self.listed() if content else ""
 
     def listed(self, *options: str) -> str:
-        """Return how `nft` shows the table, or "" if it is not there. Blocks."""
+        """Return how `nft` shows the table without the counts, or "" if it is not there. Blocks."""
         with suppress(OSError):
-            return output_of("nft", *options, "list", "table", "inet", self._name)
+            return output_of("nft", "--stateless", *options, "list", "table", "inet", self._name)
         return ""
 
     async def look_for_earlier_run(self) -> None:
@@ -95,13 +96,19 @@ class OwnTable:
     def _write(self, content: str) -> None:
         if content or self._name in own_tables():
             table = f"table inet {self._name}"
-            new = block(table, [content]) if content else ""
+            new = block(table, [with_counters(content, self._counted())]) if content else ""
             output_of("nft", "--file", "-", text=f"add {table}\ndelete {table}\n{new}")
+
+    def _counted(self) -> dict[str, int]:
+        with suppress(OSError):  # a shortage
+            return read_counters().get(self._name, {})
+        return {}
 
 
 def is_accepted(content: str) -> bool:
     """Return whether this process could write such a table. It changes nothing."""
     with suppress(OSError):
-        output_of("nft", "--check", "--file", "-", text=block(f"table inet {MARK}check", [content]))
+        table = block(f"table inet {MARK}check", [with_counters(content, {})])
+        output_of("nft", "--check", "--file", "-", text=table)
         return True
     return False

@@ -13,10 +13,15 @@ def block(head: str, lines: Iterable[str]) -> str:
     return "\n".join((f"{head} {{", *lines, "}\n"))
 
 
+def counted(counter: str, verdict: str = "drop") -> str:
+    """Return the end of a rule that drops. The metrics show the counter, which `OwnTable` declares."""
+    return f'counter name "{counter}" {verdict}'
+
+
 def drop_forged(packets: str, uplinks: Collection[str] = ()) -> str:
     """Return a rule that drops these packets if they pose as another sender. A host knows where a source really is."""
     local = f" iifname != {quoted(uplinks)}" if uplinks else ""
-    return f"{packets}{local} fib saddr . iif oif missing drop"
+    return f"{packets}{local} fib saddr . iif oif missing {counted('forged_source')}"
 
 
 def per_family(match: str, addresses: Sequence[Range], rest: str) -> Iterator[str]:

@@ -258,7 +258,7 @@ def test_staging_reaches_production_at_no_moment_of_a_reboot_and_can_be_removed(
         host.reboot()
         before = [0 if index == number else count for index, count in zip(PLACES.values(), before, strict=True)]
         check()
-        assert host.run("grep -c 'chain networks' /run/before-docker") == "1"
+        assert host.run("grep -c 'chain zones' /run/before-docker") == "1"
 
     # Without the filter, the same pings arrive.
     for host in hosts:

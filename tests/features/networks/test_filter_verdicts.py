@@ -15,7 +15,7 @@ from lab import Lab, entering, run
 from reaching import opened, unreached
 from verdict_model import RANGES, Cluster, Container, own_address
 
-from ringipam.features.networks.filter import hosts_in
+from ringipam.features.networks.trust import Former
 from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.namespaces import inside
 from ringipam.model.address import number_of
@@ -106,4 +106,6 @@ def test_the_kernel_agrees_with_the_model(tmp_path: Path) -> None:
         )
         assert unreached(sockets, sockets) == {(str(one.address), str(other.address)) for one, other in dropped}
         listed = inside(lab.hosts[min(cluster.filtering) - 1].namespace, table.listed)
-        assert hosts_in(listed) == {number_of(own_address(host, one)) for host in cluster.filtering for one in (4, 6)}
+        assert Former.read(listed).sealing == {
+            number_of(own_address(host, one)) for host in cluster.filtering for one in (4, 6)
+        }

@@ -1,4 +1,4 @@
-"""A host without networks pays nothing for the feature."""
+"""A host without networks pays nothing for the feature but the seal of its own packets."""
 
 import sys
 from pathlib import Path
@@ -16,8 +16,9 @@ SHOP = "10.32.16.0/24"
 ROUTES_AND_BRIDGES = (
     "ip route; ip rule; grep . /proc/sys/net/ipv4/conf/*/proxy_arp /proc/sys/net/ipv4/neigh/*/proxy_delay"
 )
-RULES = "nft --stateless list ruleset | sed '/^table .*-sources/,/^}/d'; iptables-save | grep '^-A'"
-"""Without the table of the feature `sources`, which grows for a while after each start, as the host meets its peers."""
+RULES = "nft --stateless list ruleset | sed -E '/^table .*-(6783|sources) /,/^}/d'; iptables-save | grep '^-A'"
+"""Without the tables that grow for a while after each start, as the host meets its peers."""
+HOOKS = "nft list table inet ringipam-6783 | grep -o 'hook [a-z]*'"
 WITHOUT_THE_FEATURE = """
 import ringipam.features as features
 features.FEATURES = tuple(name for name in features.FEATURES if name != "networks")
@@ -58,8 +59,11 @@ def test_without_networks_a_host_has_the_rules_routes_and_bridges_that_it_has_wi
         h2.stop_ringipam()
         before[RULES] = lines(h2, RULES)
         start_afresh()
+        until("it seals", lambda: "chain seal" in h2.enter("nft", "list", "ruleset"), WAIT_S)
+        before[HOOKS] = ["hook output"]
+        check()
 
         ringipam(h2, "network", "create", "brief", "--subnet", SHOP)
-        until("there is a filter", lambda: "chain networks" in h2.enter("nft", "list", "ruleset"), WAIT_S)
+        until("there is a filter", lambda: "chain zones" in h2.enter("nft", "list", "ruleset"), WAIT_S)
         ringipam(h2, "network", "remove", "brief")
         check()

@@ -62,7 +62,7 @@ def test_no_container_of_a_silent_host_reaches_a_new_network_of_both_families(tm
             run(*silent.inside, "ip", "route", "replace", guest.address, "via", host.address)
         assert open_among((source, guest) for source in (stranger, own, plain) for guest in guests) == []
 
-        listing = *first.inside, "nft", "--handle", "--terse", "list", "table", "inet", "ringipam-6783"
+        listing = *first.inside, "nft", "--handle", "--terse", "--stateless", "list", "table", "inet", "ringipam-6783"
         rules = run(*listing)
         run(*RINGIPAM, "network", "create", "blue", "--socket", str(first.socket))
         guests.append(start_guest(first, pool="blue"))

@@ -141,7 +141,7 @@ def check_services(site: Site, pods: Pods) -> None:
 
 
 def has_filter(machine: Machine) -> bool:
-    return "chain networks" in machine.run("nft", "list", "table", *TABLE, check=False)
+    return "chain zones" in machine.run("nft", "list", "table", *TABLE, check=False)
 
 
 def test_the_pods_of_a_namespace_reach_only_each_other_in_both_families(site: Site, pods: Pods) -> None:

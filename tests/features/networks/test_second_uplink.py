@@ -11,6 +11,7 @@ import pytest
 from lab import entering, run
 
 from ringipam.features.networks.filter import Filter
+from ringipam.features.networks.table import ZonesTable
 from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.model.address import parse_address, parse_cidr
@@ -56,7 +57,7 @@ def chain() -> str:
     ranges = [parse_cidr(text).range for text in ("10.32.0.0/16", "fd32::/48")]
     hosts = [parse_address(family["a host that filters"]) for family in (IPV4, IPV6)]
     left_out = [parse_address(family["a host that is left out"]) for family in (IPV4, IPV6)]
-    return Filter(networks, ranges, (), hosts, ["first"], hosts + left_out).chain()
+    return ZonesTable(Filter(networks, ranges, (), hosts, ["first"], hosts + left_out)).content()
 
 
 @pytest.fixture(scope="module")
