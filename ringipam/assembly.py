@@ -119,7 +119,7 @@ def _with_routes(config: Config) -> Config:
 @asynccontextmanager
 async def _open_features(host: Host) -> AsyncIterator[None]:
     sockets = (path for path in (host.config.docker_api, *host.config.watched) if path != NONE)
-    names = ContainerNames(sockets, host.node.files.until_socket)
+    names = ContainerNames(sockets, host.config.data_dir, host.node.files.until_socket)
     host.follow_containers = names.follow
     host.serves_docker = plugin_socket(host.config) != NONE
     host.list_docker_networks = list_networks
