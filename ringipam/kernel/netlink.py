@@ -123,11 +123,12 @@ class Netlink(WithSocket):
                 answers.append(answer)
 
 
+LINKS = 0x1
 ADDRESSES = 0x10 | 0x100
 ROUTES = 0x40 | 0x400
 RULES = 0x80 | 0x40000
 
-INTERFACES = 0x1 | ADDRESSES
+INTERFACES = LINKS | ADDRESSES
 """What changes can be noticed of: addresses, routes, routing rules, or links and their addresses, of IPv4 and IPv6."""
 
 
