@@ -69,8 +69,8 @@ async def prepare_nothing(network: PodNetwork) -> None:
     pass
 
 
-def _nobody_is_offline(address: int) -> bool:
-    return False
+def _reach_without_guests(address: int) -> str:
+    return "hosts"
 
 
 class Host:
@@ -108,10 +108,10 @@ class Host:
         self.on_routing: list[Callable[[], None]] = []
         """Called after each change of `routing`."""
         self.dns: Resolver | None = None
-        self.is_offline: Callable[[int], bool] = _nobody_is_offline
-        """Whether an address belongs to a guest that may not reach the outside."""
         self.before_pod: BeforePod = prepare_nothing
         """Called before each ADD of CNI. Raises NotReadyError."""
+        self.reach_of: Callable[[int], str] = _reach_without_guests
+        """Returns the `reach` of the guest at an address, or `hosts` if no guest of this host has it."""
         self.tunnel_mtu: Callable[[], Awaitable[int | None]] | None = None
         """Returns None unless the packets of containers go through tunnels."""
         self.follow_containers: Callable[[Callable[[Mapping[int, Endpoint]], None]], Awaitable[None]]

@@ -166,25 +166,46 @@ class Named[Value](NamedTuple):
 def find[Value](asker: Collection[Zone], records: Iterable[Named[Value]], network: str = "") -> list[Named[Value]]:
     """Return what a holder with these zones finds among the records of one name, such as `db`.
 
-    For `db.staging`, `network` is `staging`. The nearest records hide the others: those that share the most labels with
-    the asker, and among them those with the fewest other labels.
+    For `db.staging`, `network` is `staging`.
     """
-    visible = [record for record in records if may_find(asker, record, network)]
-    own = frozenset(label for zone in asker for label in zone.labels)
-
-    def nearness(record: Named[Value]) -> tuple[int, int]:
-        labels = record.zone.labels
-        return len(labels & own), -len(labels - own)
-
-    nearest = max(map(nearness, visible), default=None)
-    return [record for record in visible if nearness(record) == nearest]
+    return nearest(asker, visible(asker, records, network))
 
 
 def may_find[Value](asker: Collection[Zone], record: Named[Value], network: str = "") -> bool:
-    """Whether `find` would return the record if it were the only one of its name."""
-    if network and record.zone.network.lower() != network:
-        return False
-    return any(_finds(zone, record, network) for zone in _within_tenants(asker))
+    """Whether `find` would return the record if it were the only one of its name. That decides a reverse look-up."""
+    return bool(visible(asker, [record], network))
+
+
+def visible[Value](asker: Collection[Zone], records: Iterable[Named[Value]], network: str = "") -> list[Named[Value]]:
+    """The first half of `find`: keep the records that the asker may reach."""
+    if network:
+        records = [record for record in records if record.zone.network.lower() == network]
+    else:  # only a short cut, as a thousand networks can each have a `db`
+        own = {"", *(zone.network for zone in asker)}
+        records = [record for record in records if record.zone.network in own]
+    zones = _within_tenants(asker)
+    return [record for record in records if any(_finds(zone, record, network) for zone in zones)]
+
+
+def nearest[Value](asker: Collection[Zone], records: list[Named[Value]]) -> list[Named[Value]]:
+    """The second half: keep those that share the most labels with the asker, and then have the fewest others."""
+    zones = {record.zone for record in records}
+    if len(zones) < 2:
+        return records
+    nearness = {zone: _nearness(asker, zone) for zone in zones}
+    best = max(nearness.values())
+    return [record for record in records if nearness[record.zone] == best]
+
+
+def is_nearest(asker: Collection[Zone], zone: Zone) -> bool:
+    """Whether a record of this zone is as near as those of the asker's own zones, so that none of these hides it."""
+    return all(_nearness(asker, zone) >= _nearness(asker, own) for own in asker)
+
+
+def _nearness(asker: Collection[Zone], zone: Zone) -> tuple[int, int]:
+    labels = zone.labels
+    others = labels.difference(*(own.labels for own in asker))
+    return len(labels) - len(others), -len(others)
 
 
 def _finds[Value](zone: Zone, record: Named[Value], network: str) -> bool:

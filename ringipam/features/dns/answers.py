@@ -45,6 +45,8 @@ class Answers:
                 return Reply(question, NOERROR, wire.address_records(addresses, question.kind), over_tcp=over_tcp)
             if seen is None or not seen.is_complete:
                 return NoAnswer.LATER
+            if seen.is_hidden(name):  # an upstream server may know the hidden machine, too
+                return self._empty(question, len(question.section) - wire.QUESTION.size - 1, exists=True)
         return NoAnswer.FORWARD
 
     def _in_domain(self, question: Question, seen: Lookups | None, over_tcp: bool) -> Reply | NoAnswer:
@@ -59,7 +61,8 @@ class Answers:
             if not (addresses or seen.is_complete):
                 return NoAnswer.LATER
             records = wire.address_records(addresses, question.kind)
-            exists = bool(addresses) or (not _may_be_a_search(question) and seen.has_below(name))
+            exists = bool(addresses) or seen.is_hidden(name)
+            exists = exists or (not _may_be_a_search(question) and seen.has_below(name))
         if records and question.class_ == IN:
             return Reply(question, NOERROR, records, over_tcp=over_tcp)
         return self._empty(question, len(question.section) - wire.QUESTION.size - len(self._packed), exists=exists)

@@ -17,8 +17,9 @@ from ringipam.features.dns.requests import AwaitNamesWanted, NameContainers, Ser
 from ringipam.features.dns.resolvers import PORT
 from ringipam.features.dns.server import Server
 from ringipam.features.dns.sockets import close_kept, listening
-from ringipam.host import Host, Resolver
+from ringipam.host import Host, Resolver, Routing
 from ringipam.host.upkeep import answer_to, logger, running
+from ringipam.kernel.bridge_ports import BridgePorts
 from ringipam.model.address import parse_address, to_address
 from ringipam.model.docker import NONE
 from ringipam.model.endpoint import Endpoint
@@ -43,9 +44,12 @@ async def open_host(host: Host) -> AsyncIterator[None]:
 async def _serving(host: Host) -> AsyncIterator[None]:
     node, config = host.node, host.config
     domain, (address, port) = config.domain, config.dns_endpoint
-    with listening(address, port, host.table, is_service=host.is_service) as (udp, tcp):
+    with (
+        listening(address, port, host.table, is_service=host.is_service) as (udp, tcp),
+        BridgePorts(host.table) as ports,
+    ):
         docker = DockerWatch(host)
-        askers = Askers(config, host.table, docker, lambda address: host.is_offline(address))
+        askers = Askers(host, docker, ports)
         host.asker = precedence = Precedence(host.asker)
         server = Server(domain, askers, precedence, lambda: node.ranges)
         request = ServeNames(
@@ -53,6 +57,7 @@ async def _serving(host: Host) -> AsyncIterator[None]:
             format_endpoint(address, port),
             None if config.docker_api == NONE else str(config.docker_api.absolute()),
             lambda: [local.host for local in askers.only_local()],
+            lambda: [part.range for part in (host.routing or Routing()).unrouted],
         )
         new_peer = node.watch(attrgetter("state"))
 

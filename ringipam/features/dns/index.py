@@ -1,6 +1,6 @@
 """The records of all hosts, by their host, their name and their address."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from ringipam.features.dns.messages import Record
 from ringipam.features.dns.names import relative
@@ -8,6 +8,11 @@ from ringipam.model.address import ALL_ADDRESSES
 
 Entry = tuple[str, Record]
 """A record with the peer that has published it."""
+Changes = Collection[tuple[str, Entry]]
+"""Each with its name in the domain."""
+
+LASTING = ""
+"""Stands for the host of users, machines and groups, whose leases every host knows."""
 
 
 class Index:
@@ -19,6 +24,8 @@ class Index:
         self.by_address: dict[int, set[Entry]] = {}
         self.below: dict[str, set[str]] = {}
         """`shop` → `api.shop`, and the other names that end with it."""
+        self.on_change: list[Callable[[Changes, Changes], None]] = []
+        """Called with what was added, and what was removed."""
 
     def in_domain(self, name: str) -> str:
         """Return a name without the domain, or "" if it lies outside."""
@@ -33,15 +40,20 @@ class Index:
 
     def change(self, peer: str, added: Iterable[Record], removed: Iterable[Record]) -> None:
         records = self.by_peer.setdefault(peer, set())
-        for record in records.intersection(removed):
-            records.remove(record)
-            self._remove(self.in_domain(record.name), (peer, record))
+        ended = [(self.in_domain(record.name), (peer, record)) for record in records.intersection(removed)]
+        for name, entry in ended:
+            records.remove(entry[1])
+            self._remove(name, entry)
+        begun = []
         for record in added:
             if (name := self.in_domain(record.name)) and record.address in ALL_ADDRESSES:
                 records.add(record)
                 self._add(name, (peer, record))
+                begun.append((name, (peer, record)))
         if not records:
             del self.by_peer[peer]
+        for note in self.on_change:
+            note(begun, ended)
 
     def _add(self, name: str, entry: Entry) -> None:
         _, record = entry

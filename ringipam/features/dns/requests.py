@@ -1,13 +1,13 @@
 """The requests about names, and their answers."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Annotated, Protocol
 
 from msgspec import Struct
 
 from ringipam.api.request import Outer, Report, Request, about, served
 from ringipam.errors import RequestError
-from ringipam.model.address import Address, parse_listed
+from ringipam.model.address import Address, Range, parse_listed
 from ringipam.model.endpoint import Endpoint
 from ringipam.model.text import typed
 
@@ -53,9 +53,12 @@ class Lookups(Protocol):
 
     @property
     def is_complete(self) -> bool:
-        """False in the first seconds after a start, until the other hosts have sent their names."""
+        """False in the first seconds after a start, until the other hosts and the engines have told their names."""
 
     def addresses(self, name: str) -> Iterable[int]: ...
+
+    def is_hidden(self, name: str) -> bool:
+        """For a name without addresses: whether an empty record hides other records of that name."""
 
     def name(self, address: int) -> str:
         """Return the one name for a reverse look-up: the host name if there is one, and an alias last."""
@@ -67,10 +70,19 @@ class Lookups(Protocol):
 class AllLookups(Lookups, Protocol):
     """By itself, it has the names for a container of the cluster that is in no network."""
 
-    def seen_from(self, address: int, *, is_host: bool, is_ordinary_docker: bool = False) -> Lookups:
+    def seen_from(
+        self,
+        address: int,
+        *,
+        is_host: bool,
+        together: Collection[int] = (),
+        is_closed_guest: bool = False,
+        is_neighbour: bool = False,
+    ) -> Lookups:
         """Return the names for the asker with this address. Askers that find the same names get equal objects.
 
-        `is_ordinary_docker` says that the asker is in a Docker network with addresses of Docker's own.
+        `together` has further addresses of the asker. An address beyond the ranges counts as masqueraded, unless the
+        asker is a *neighbour*: a machine in a subnet of this host.
         """
 
 
@@ -86,6 +98,7 @@ class ServeNames(Request[Served], frozen=True):
     server: str = ""
     docker_api: str | None = None
     only_local_servers: Callable[[], list[str]] = list
+    unrouted: Callable[[], Sequence[Range]] = tuple
 
 
 class AwaitNamesWanted(Request[None], frozen=True):

@@ -94,6 +94,7 @@ class Server:
             self._expires_s = now_s + (TTL_S if is_complete else LOOK_S)
             self._answers.ranges = self._ranges()
             self._askers.forget(self._answers.ranges)
+        self._askers.follow_containers()
 
     def _at_once(self, query: bytes, asker: Asker, *, over_tcp: bool) -> bytes | NoAnswer:
         key = query[2:], over_tcp, asker.sight

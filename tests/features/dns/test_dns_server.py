@@ -45,8 +45,11 @@ class Site:
     def forget(self, ranges) -> None:
         pass
 
+    def follow_containers(self) -> None:
+        pass
+
     def at(self, sender: str) -> Asker:
-        names = SimpleNamespace(is_complete=True, addresses=self._addresses)
+        names = SimpleNamespace(is_complete=True, addresses=self._addresses, is_hidden=lambda name: False)
         return Asker(parse_address(sender), False, (), names, 0)
 
     def _addresses(self, name: str) -> list[int]:

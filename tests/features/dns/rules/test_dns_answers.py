@@ -25,6 +25,9 @@ class Known:
     def addresses(self, name: str) -> list[int]:
         return [address for one, address in self.records if one == name]
 
+    def is_hidden(self, name: str) -> bool:
+        return name == "restarting"
+
     def name(self, address: int) -> str:
         return next((name for name, one in self.records if one == address), "")
 
@@ -64,6 +67,8 @@ def ask(answers: Answers, name: str, kind: str = "A", seen: Known | None = KNOWN
         ("web", "AAAA", "NOERROR", ["fd00::7"]),
         ("web.ringipam.internal", "MX", "NOERROR", []),
         ("ringipam.internal", "A", "NOERROR", []),
+        ("restarting", "A", "NOERROR", []),
+        ("restarting.ringipam.internal", "A", "NOERROR", []),
         ("nobody.ringipam.internal", "A", "NXDOMAIN", []),
         ("7.0.32.10.in-addr.arpa", "PTR", "NOERROR", ["web.ringipam.internal."]),
         ("7." + "0." * 29 + "d.f.ip6.arpa", "PTR", "NOERROR", ["web.ringipam.internal."]),

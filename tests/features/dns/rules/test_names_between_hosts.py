@@ -204,6 +204,26 @@ def test_a_new_table_waits_for_the_engines_and_they_are_read_only_while_it_is_wa
     assert not unwanted.open
 
 
+def test_other_hosts_keep_the_names_of_a_restarted_host_until_its_engines_are_read() -> None:
+    world = cluster()
+    lookups = serve(world)
+    address = start(world, "h2", "_")
+    answer(world, "h2", NameContainers({address: Endpoint(frozenset({"web"}))}))
+    world.run_for(AGREED_MS)
+
+    restart(world, "h2")
+    submit(world, "h2", AwaitNamesWanted(True))
+    own = serve(world, "h2")
+    pod = start(world, "h2", "pod")
+    world.run_for(50_000)
+    assert lookups.addresses("web") == {address}
+    assert (own.addresses("pod"), own.is_complete) == ({pod}, False)
+
+    answer(world, "h2", NameContainers({address: Endpoint(frozenset({"shop"}))}))
+    world.run_for(AGREED_MS)
+    assert (names(world), own.is_complete) == ({"shop", "pod"}, True)
+
+
 def test_names_beyond_the_limit_wait_for_room(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(publisher, "RECORDS_MAX", 2)
     world = cluster()

@@ -1,4 +1,4 @@
-"""A container finds no name of another tenant or Docker network, and no machine in place of a container."""
+"""A container finds only the names that it may reach, and of these the nearest."""
 
 from dataclasses import replace
 from typing import Any
@@ -8,9 +8,10 @@ from support.holders import leased
 from support.verbs import answer, restart
 
 from ringipam.api.cluster import Apply, Prime
-from ringipam.api.leases import Allocate, AllocateBlock
+from ringipam.api.leases import Allocate, AllocateBlock, Release
 from ringipam.core.documents.told import Tell
 from ringipam.core.plan.apart import DOCKER_NETWORKS
+from ringipam.features.dns import candidates
 from ringipam.features.dns.requests import NameContainers, ServeNames
 from ringipam.model.address import parse_address
 from ringipam.model.endpoint import Endpoint
@@ -63,7 +64,7 @@ class Site:
         answer(self.world, host, NameContainers(endpoints))
         return list(endpoints)
 
-    def seen(self, asker: int, **kind: bool) -> Any:
+    def seen(self, asker: int, **kind: Any) -> Any:
         self.world.run_for(AGREED_MS)
         return self.lookups.seen_from(asker, is_host=False, **kind)
 
@@ -76,9 +77,9 @@ def test_a_tenant_finds_its_own_names_and_those_of_no_tenant() -> None:
     shared = site.start("h2", "c-shared", "globex-shared", "db")
 
     app = site.seen(site.start("h1", "app", "acme"))
-    assert app.addresses("db") == {acme, plain}
+    assert app.addresses("db") == {acme}
     assert (app.name(globex), app.name(user), app.name(acme)) == ("", "", "c-acme")
-    assert site.seen(site.start("h1", "resolver")).addresses("db") == {acme, globex, plain, user}
+    assert site.seen(site.start("h1", "resolver")).addresses("db") == {plain}
     assert site.seen(site.start("h1", "guest", "acme-shared")).addresses("db") == {shared}
 
     site.apply(PLAN | TENANTS | {"all": {"tenants": {"apart": False}}})
@@ -93,11 +94,11 @@ def test_a_container_of_docker_finds_the_networks_of_its_own_name() -> None:
 
     assert site.seen(own_shop).addresses("db") == {shop, own_shop}
     assert site.seen(own_shop).name(blog) == ""
-    assert site.seen(own_new).addresses("db") == set()
+    assert site.seen(own_new).addresses("db") == {own_new}
     assert site.seen(site.start("h1", "pod")).addresses("db") == {shop, blog, new, own_shop, own_new}
     answer(site.world, "h2", NameContainers({shop: Endpoint(frozenset({"shop-db"}))}))
-    assert site.seen(ordinary).addresses("shop-db") == {shop}
-    assert site.seen(ordinary, is_ordinary_docker=True).addresses("shop-db") == set()
+    assert site.seen(ordinary, is_neighbour=True).addresses("shop-db") == {shop}
+    assert site.seen(ordinary).addresses("shop-db") == set()
 
     site.apply({"docker": {"networks": {"apart": False}}})
     assert site.seen(own_new).addresses("shop-db") == {shop}
@@ -131,3 +132,68 @@ def test_a_container_of_a_docker_network_hides_a_machine_of_its_name() -> None:
     (far,), (near,) = site.docker("h2", "shop"), site.docker("h1", "shop")
 
     assert site.seen(near).addresses("db") == {far, near}
+
+
+def test_a_container_finds_the_names_of_all_its_networks_before_its_engine_has_listed_it() -> None:
+    site = Site({})
+    back, front, _ = site.docker("h2", "back", "front", "other")
+    in_back, in_front = (address + 1 for address in site.docker("h1", "back", "front"))
+    answer(site.world, "h1", NameContainers({}))
+
+    assert site.seen(in_back, together={in_back, in_front}).addresses("db") == {back, front}
+    assert site.seen(in_back, together={in_back, parse_address("172.18.0.2")}).addresses("db") == {back}
+
+
+@pytest.mark.parametrize("is_apart", [True, False])
+def test_a_closed_guest_finds_no_container_of_an_engine_outside_its_network(is_apart: bool) -> None:
+    site = Site({"docker": {"networks": {"apart": is_apart}}})
+    (far,), (near,) = site.docker("h2", "shop"), site.docker("h1", "shop")
+    guest, pod = site.start("h1", "guest"), site.start("h2", "pod")
+
+    closed = site.seen(guest, is_closed_guest=True)
+    assert (closed.addresses("db"), closed.name(far), closed.name(near)) == (set(), "", "")
+    assert closed.addresses("pod") == {pod}
+    assert site.seen(guest).addresses("db") == {far, near}
+
+
+def test_a_container_that_has_ended_hides_a_machine_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(candidates, "EMPTY_MS", 30_000)
+    site = Site(PLAN)
+    app, plain = site.start("h1", "app", "acme-shared"), site.start("h1", "plain")
+    machine = site.start("h1", "machine:db")
+    for _ in range(2):
+        container = site.start("h2", "db", "acme-shared")
+        assert site.seen(app).addresses("db") == {container}
+
+        answer(site.world, "h2", Release("db"))
+        assert (site.seen(app).addresses("db"), site.seen(app).is_hidden("db")) == (set(), True)
+        assert site.seen(plain).addresses("db") == {machine}
+
+    site.world.run_for(candidates.EMPTY_MS)
+    assert site.seen(app).addresses("db") == {machine}
+
+
+def test_a_container_that_has_hidden_nothing_leaves_no_empty_record() -> None:
+    site = Site(PLAN)
+    app, container = site.start("h1", "app", "acme-shared"), site.start("h2", "db", "acme-shared")
+    assert site.seen(app).addresses("db") == {container}
+
+    answer(site.world, "h2", Release("db"))
+    assert not site.seen(app).is_hidden("db")
+
+    machine = site.start("h1", "machine:db")
+    assert site.seen(app).addresses("db") == {machine}
+
+
+def test_the_empty_record_stays_in_its_project_if_that_ends_first() -> None:
+    site = Site({})
+    site.docker("h2", "shop")
+    (blog,) = site.docker("h1", "blog")
+    pod = site.start("h1", "pod")
+    assert len(site.seen(pod).addresses("db")) == 2
+
+    answer(site.world, "h2", Tell(DOCKER_NETWORKS, ()))
+    site.world.run_for(AGREED_MS)
+    answer(site.world, "h2", NameContainers({}))
+
+    assert site.seen(pod).addresses("db") == {blog}
