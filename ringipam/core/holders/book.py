@@ -166,6 +166,8 @@ class LeaseBook:
         """Start of each leased block → its lease."""
         self._blocked = Intervals()
         """The addresses of all blocks. These intervals are few, as most blocks are neighbours."""
+        self.block_changes = 0
+        """Rises whenever a block comes or goes."""
         assert len(self._by_address) == len(found), "no address is leased twice"
         for lease in found:
             self._by_id[lease.id] = _added(self._by_id[lease.id], lease) if lease.id in self._by_id else (lease,)
@@ -200,6 +202,7 @@ class LeaseBook:
     def _index_block(self, lease: Lease) -> None:
         self._blocks[lease.at] = lease
         self._blocked.add(*lease.block.range)
+        self.block_changes += 1
 
     def replace(self, lease: Lease) -> None:
         """Replace the lease with the same number, address and id. Only a container's lease can change its class."""
@@ -230,6 +233,7 @@ class LeaseBook:
         if lease.class_ == BLOCK:
             del self._blocks[lease.at]
             self._blocked.discard(*lease.block.range)
+            self.block_changes += 1
         for note in self.on_change:
             note(lease)
 

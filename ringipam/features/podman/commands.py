@@ -12,7 +12,7 @@ from ringipam.client.address import daemon_address
 from ringipam.client.tunnels import tunnel_mtu
 from ringipam.errors import NotFoundError, RequestError, RingIpamError
 from ringipam.features.podman import program, resolver
-from ringipam.features.podman.networks import DAEMON_LABEL, DIRECTORY, HOLDER, Network, stored
+from ringipam.features.podman.networks import DAEMON_LABEL, DIRECTORY, Network, stored
 from ringipam.features.podman.program import podman
 from ringipam.features.podman.resolver import Resolver
 from ringipam.kernel import advertisements
@@ -21,6 +21,7 @@ from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import ELSEWHERE, mtu_towards
 from ringipam.model.address import Cidr, address_text, block_length, parse_cidr
 from ringipam.model.closed import closed_ranges, open_ranges
+from ringipam.model.docker import OF_PODMAN
 from ringipam.model.lease import BLOCK, RETURNED_BY, Lease, with_helpers
 from ringipam.model.networks import Networks
 from ringipam.terminal.output import print_answer, warn
@@ -150,7 +151,7 @@ class _Blocks:
         self.socket = Path(os.path.realpath(path))
         self._options = options
         self._name = options.name
-        self._holder = HOLDER + options.name
+        self._holder = OF_PODMAN + options.name
         self._daemon = Client(self.socket)
 
     def __enter__(self) -> _Blocks:

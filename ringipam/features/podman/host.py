@@ -6,9 +6,10 @@ from contextlib import asynccontextmanager, suppress
 
 from ringipam.api.leases import Leases
 from ringipam.errors import RingIpamError
-from ringipam.features.podman.networks import DIRECTORY, HOLDER, stored
+from ringipam.features.podman.networks import DIRECTORY, stored
 from ringipam.host import Host
 from ringipam.host.upkeep import answer_to, running
+from ringipam.model.docker import OF_PODMAN
 from ringipam.node.watches import version_of_leases
 
 LOOK_S = 5.0
@@ -43,7 +44,7 @@ async def warnings(host: Host) -> list[str]:
         )
     for network in networks:
         name = network.name
-        leases = (await answer_to(host.node, Leases(HOLDER + name, own=True))).leases
+        leases = (await answer_to(host.node, Leases(OF_PODMAN + name, own=True))).leases
         if (blocks := network.unleased(list(leases))) and network in stored():  # it may have been removed meanwhile
             subnets = " and ".join(map(str, blocks))
             texts.append(

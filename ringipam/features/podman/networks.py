@@ -7,14 +7,13 @@ from pathlib import Path
 import msgspec
 
 from ringipam.model.address import Cidr, parse_cidr
+from ringipam.model.docker import OF_PODMAN
 from ringipam.model.lease import BLOCK, Lease
 
 DIRECTORY = Path("/etc/containers/networks")
 """Podman stores each network of root here, in a file that everybody can read."""
 DAEMON_LABEL = "ringipam.socket"
 """Marks our networks with the socket of the daemon that has the lease, as a host can have a second daemon."""
-HOLDER = "podman:"
-"""The id of a network's leases is this and its name."""
 
 
 class _Subnet(msgspec.Struct):
@@ -37,7 +36,7 @@ class Network(msgspec.Struct):
         return (self.labels or {}).get(DAEMON_LABEL) == os.path.realpath(socket)
 
     def unleased(self, leases: list[Lease]) -> list[Cidr]:
-        leased = {lease.block for lease in leases if lease.class_ == BLOCK and lease.id == HOLDER + self.name}
+        leased = {lease.block for lease in leases if lease.class_ == BLOCK and lease.id == OF_PODMAN + self.name}
         return [block for block in self.blocks if block not in leased]
 
 
