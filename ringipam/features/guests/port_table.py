@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from ringipam.features.guests.table import GUESTS
 from ringipam.kernel.filter.changes import Element
 from ringipam.kernel.filter.hooks import Chain
-from ringipam.kernel.filter.text import PROTOCOLS, block, members
+from ringipam.kernel.filter.text import PROTOCOLS, block, counted, members
 from ringipam.kernel.netlink import pack_address, read_address
 from ringipam.kernel.ports import LOOPBACK, Published
 from ringipam.model.address import address_text, family_of
@@ -78,7 +78,8 @@ def _chains() -> dict[Chain, Iterable[str]]:
         ],
         # While nobody keeps this table, a port outlives its guest. The address may have a new holder elsewhere.
         Chain.PORTS_ENDED: [
-            f"{translated} {ip} daddr . {ip} daddr @to_itself{family} drop" for family, ip in PROTOCOLS.items()
+            f"{translated} {ip} daddr . {ip} daddr @to_itself{family} {counted('ended_port')}"
+            for family, ip in PROTOCOLS.items()
         ],
         # An answer to another program may have a published port as its destination, by chance.
         Chain.PORTS_FROM_LOOPBACK: [

@@ -14,8 +14,10 @@ from typing import NamedTuple
 
 from ringipam.model.address import parse_address
 
-TRUSTED, SEALING, UNSEALED_PROJECTS = "hosts", "sealing hosts", "unsealed projects"
-"""The comments of the rules that a restart reads. Release 0.7 has written the first one too."""
+# The comments of the rules that a restart reads. Release 0.7 has written the first one too.
+TRUSTED = "hosts"
+SEALING = "sealing hosts"
+UNSEALED_PROJECTS = "unsealed projects"
 GRACE_S = 10.0
 """An upgraded daemon names its release before it has written its seal."""
 

@@ -8,7 +8,8 @@ from ringipam.kernel.filter.text import block
 from ringipam.kernel.netlink import DUMP, Netlink, read_attributes
 
 GET_OBJECT = 0xA13
-TABLE, NAME, KIND, DATA = 1, 2, 3, 4
+TABLE, NAME = 1, 2
+KIND, DATA = 3, 4
 COUNTER = 1
 PACKETS = 2
 
