@@ -98,6 +98,11 @@ if "dns" in FEATURES:
         names.NamesUnwanted: st.builds(names.NamesUnwanted, counts),
     }
 
+if "guests" in FEATURES:
+    from ringipam.features.guests.messages import SweepWanted, Swept
+
+    BODIES |= {SweepWanted: st.builds(SweepWanted, counts, in_order), Swept: st.builds(Swept, counts)}
+
 if "page" in FEATURES:
     from ringipam.features.page import messages as page
 

@@ -1,4 +1,4 @@
 """The host's side of `connect_guest`: it admits guests, keeps their rules, and removes their links.
 
-It also deletes the tracked connections of the addresses that guests and the containers of CNI and Docker release.
+It also deletes the tracked connections and `portmap` rules of the addresses that guests and containers release.
 """

@@ -5,11 +5,15 @@ A stream from the outside keeps its entry alive, so it would reach every later h
     clean ── a guest or pod releases it ──▶ due ── a sweep, some seconds later ──▶ clean
     clean ── another holder releases it ──▶ doubtful ── a guest or pod gets it, and waits for a sweep ──▶ clean
 
-A *pod* is any container of CNI or Docker. Whoever gets a *due* address waits for a sweep. A *doubtful* address may be a
-stranger's, whose connections must stay.
+A *pod* is any container of CNI or Docker, and the holder of any container's lease once something is wired (wired.py).
+Whoever gets a *due* address waits for a sweep. A *doubtful* address may be a stranger's, whose connections must stay.
+
+Rules of `portmap` go only for a new holder or owner. Until then their address stays due, as its pod may still run and
+claim it again.
 
 Nothing is stored. After a start every address is doubtful, until a *scan* of its range has found which addresses have
 connections. Those that rest here become due. So do the free ones, but they are swept only for a new holder or owner.
+The ranges are scanned again when a member has gone, as a removed host has released nothing.
 """
 
 from collections.abc import Collection, Iterable
@@ -35,6 +39,10 @@ class Unswept:
     @property
     def due(self) -> Collection[int]:
         return self._due.keys()
+
+    @property
+    def urgent(self) -> Collection[int]:
+        return self._urgent
 
     def released(self) -> list[int]:
         """Return the due addresses that are swept even if nobody needs them."""
@@ -89,6 +97,11 @@ class Unswept:
             if not begun_s < self._due.get(address, inf) < inf:  # else it was released again during the sweep
                 self._due.pop(address, None)
 
+    def note_still_mapped(self, address: int, begun_s: float) -> None:
+        """A sweep has left the rules of `portmap`. Whoever has begun to wait meanwhile needs another sweep."""
+        if self._due.get(address, inf) <= begun_s:
+            self._due[address] = inf
+
     # ── scans ────────────────────────────────────────────────────────────────────────────────────
 
     def next_scan(self, ranges: Iterable[Range]) -> list[Range]:
@@ -96,6 +109,9 @@ class Unswept:
         new = difference(ranges, self._scanned)
         self._scanned += new
         return new
+
+    def forget_scans(self) -> None:
+        self._scanned = []
 
     def note_scan(self, ranges: Iterable[Range], tracked: Iterable[int]) -> None:
         """Only the `tracked` addresses of these ranges have connections."""

@@ -45,6 +45,7 @@ GET_CHAIN, GET_GENERATION = 0xA04, 0xA10
 HEAD, INET = bytes(4), bytes((1, 0, 0, 0))
 """struct nfgenmsg, for all families and for `inet`."""
 GENERATION, NAME = 1, 1
+CHAIN_NAME = 3
 """An attribute of a generation, and one of a table."""
 BLANK_COUNTS = {8: b"", 6: b""}
 """Hides the two attributes of a chain that change without the chain: its counters (8), and its references (6)."""

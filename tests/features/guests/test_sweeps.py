@@ -6,10 +6,11 @@ from contextlib import contextmanager
 
 import pytest
 from daemons import until, warnings
-from guest_hosts import RANGES, GuestHost, Pods, udp_in
+from guest_hosts import RANGES, GuestHost, Pods, reaches, shell, udp_in
 from lab import Lab
 
 from ringipam.kernel import conntrack
+from ringipam.kernel.filter import portmap
 from ringipam.kernel.namespaces import inside
 from ringipam.model.address import address_text, parse_address
 
@@ -167,6 +168,90 @@ def test_a_pod_gets_nothing_of_the_last_one(lab):
     assert "tracked connections" not in warnings(host)
 
 
+@pytest.mark.needs("iptables", "cni:ptp", "cni:portmap")
+@pytest.mark.parametrize("crashes", [False, True])
+def test_the_next_pod_gets_no_port_of_one_that_ended_without_a_del(lab, crashes):
+    host = lab.hosts[0]
+    lab.ranges = RANGES[:1]
+    host.launch()
+    host.client.prime()
+    pods = Pods(host, ONLY)
+    first = pods.add(8080, 8081)
+    assert f"{ONLY}:5000" in host.sh("iptables -t nat -S")
+
+    shell(first, "ip link delete eth0")
+    host.client.release(first)
+    if crashes:
+        host.stop(signal.SIGKILL)
+        host.launch()
+    pods.add()
+
+    assert "CNI-DN-" not in host.sh("iptables -t nat -S")
+    assert "portmap" not in warnings(host)
+
+
+@pytest.mark.needs("iptables", "cni:ptp", "cni:portmap")
+def test_a_running_pod_keeps_its_port_if_its_released_address_is_claimed_for_it_again(lab):
+    host, outside = lab.hosts
+    lab.ranges = RANGES[:1]
+    host.launch()
+    host.client.prime()
+    pod = Pods(host, ONLY).add(8080)
+
+    with stream_to(pod, ONLY, outside):
+        host.client.release(pod)
+        until("the address is swept", lambda: ONLY not in tracked(host))
+    host.client.claim(pod, f"{ONLY}/16")
+
+    assert f"{ONLY}:5000" in host.sh("iptables -t nat -S")
+
+
+def test_in_nftables_only_the_ports_of_the_named_addresses_go(lab):
+    host = lab.hosts[0]
+    for family, gone, kept in ("ip", "10.32.0.1", "10.32.0.11"), ("ip6", "[fd00:32::1]", "[fd00:32::11]"):
+        rules = f'tcp dport 80 dnat to {gone}:80 comment "a"; udp dport 53 dnat to {kept}:53 comment "b"'
+        host.sh(f"nft 'table {family} cni_hostport {{ chain hostports {{ {rules}; }}; }}'")
+    released = {parse_address("10.32.0.1"), parse_address("fd00:32::1")}
+
+    left = inside(host.namespace, lambda: portmap.unmap((4, 6), released))
+
+    assert set(map(address_text, left)) == {"10.32.0.11", "fd00:32::11"}
+    assert inside(host.namespace, lambda: portmap.mapped_addresses((4, 6))) == left
+
+
+def wire_by_hand(host, address):
+    namespace = host.new_namespace()
+    host.sh(f"ip link add own up type veth peer eth0 netns {namespace}; ip address add 169.254.9.1/32 dev own")
+    host.sh(f"ip route add {address} dev own; sysctl -qw net.ipv4.ip_forward=1")
+    shell(namespace, f"ip link set eth0 up; ip address add {address}/32 dev eth0")
+    shell(namespace, "ip route add default via 169.254.9.1 dev eth0 onlink")
+    return namespace
+
+
+def test_a_container_that_its_user_has_wired_leaves_nothing_on_its_host_or_on_one_that_was_silent(lab):
+    host, other = lab.hosts
+    tracking = "type filter hook prerouting priority 0; ct state new"
+    for machine in lab.hosts:
+        machine.sh(f"nft 'add table ip t; add chain ip t c {{ {tracking}; }}'")
+        machine.sh("sysctl -qw net.netfilter.nf_conntrack_udp_timeout=600")
+    lab.launch_all("--init", "seed=h1,h2")
+    address = str(host.client.allocate("own").address)
+    namespace = wire_by_hand(host, address)
+    until("the other host reaches it", lambda: reaches(other.namespace, address))
+    with udp_in(namespace, address, 5000) as server, udp_in(other.namespace, other.address) as client:
+        client.sendto(b"stream", (address, 5000))
+        assert server.recv(64) == b"stream"
+    other.stop()
+
+    host.sh("ip link delete own")
+    host.client.release("own")
+    host.client.claim("next", f"{address}/16")
+    assert (address in tracked(host), address in tracked(other)) == (False, True)
+    other.launch(host.endpoint)
+
+    until("the other host has swept", lambda: address not in tracked(other))
+
+
 @pytest.mark.needs("iptables", "setpriv", "cni:ptp", "cni:portmap")
 def test_a_daemon_without_the_right_to_sweep_warns_and_issues(lab):
     host = lab.hosts[0]
@@ -199,6 +284,7 @@ def test_a_sweep_finds_its_entries_in_a_long_list_and_in_zones_and_deletes_no_ot
         return destination == parse_address("127.0.0.5")
 
     meant = {parse_address("127.0.0.2"), parse_address("127.0.0.3")}
-    assert inside(host.namespace, lambda: conntrack.delete_connections_of(meant)) == 1000
+    ends = inside(host.namespace, lambda: conntrack.delete_connections_of(meant))
+    assert ends == {frozenset((address, parse_address("127.0.0.1"))) for address in meant}
     assert inside(host.namespace, lambda: conntrack.delete_connections(4, is_reply_to_the_last)) == 500
     assert {address for address in tracked(host) if address.startswith("127.")} == {"127.0.0.1", "127.0.0.4"}

@@ -100,3 +100,20 @@ def test_after_a_failure_nobody_waits_and_the_next_guest_of_another_address_trie
     assert unswept.next_sweep_s() == inf
     assert unswept.needed_for(single(101), is_wired=True) == set()
     assert unswept.needed_for(single(102), is_wired=True) == {102}
+
+
+def test_an_address_with_ports_stays_due_for_its_next_holder_alone(unswept: Unswept) -> None:
+    unswept.note_release(101, 0)
+
+    unswept.note_still_mapped(101, DELAY_S)
+
+    assert unswept.next_sweep_s() == inf
+    assert unswept.needed_for(single(101), is_wired=False) == {101}
+
+
+def test_a_second_scan_finds_the_connections_of_a_removed_hosts_address(unswept: Unswept) -> None:
+    unswept.forget_scans()
+
+    unswept.note_scan(unswept.next_scan([WHOLE]), [160])
+
+    assert unswept.needed_for(single(160), is_wired=True) == {160}
