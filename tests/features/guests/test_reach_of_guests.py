@@ -3,6 +3,7 @@
 import shlex
 import signal
 import socket
+import struct
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -123,6 +124,26 @@ def test_a_guest_reaches_containers_and_the_outside_but_no_host_and_no_metadata(
     assert_reaches_only(namespace, peers | OUTSIDE, OWN_HOST | OTHER_HOST | METADATA | {UNPUBLISHED})
     assert reaches(namespace, "169.254.1.1")
     assert warnings(host) == ""
+
+
+@pytest.mark.parametrize("reach", ["outside", "hosts"])
+@pytest.mark.parametrize("target", ["198.51.100.1", "fd77::3"])
+def test_an_invalid_packet_does_not_leave_with_the_address_of_its_guest(lab, peers, reach, target):
+    """A reset for a connection that the host has forgotten is invalid, so it cannot be masqueraded."""
+    host, _, outside = lab.hosts
+    leases, namespace = start(host, f"late-{reach}-{len(target)}", reach=reach)
+    family, ip = (socket.AF_INET6, "ip6") if ":" in target else (socket.AF_INET, "ip")
+    own = next(lease.address for lease in leases if (":" in str(lease.address)) == (":" in target))
+    watch = f"chain seen {{ type filter hook prerouting priority -400; {ip} saddr {own} counter; }}"
+    outside.sh(f"nft 'table inet watch {{ {watch}; }}'")
+    reset = struct.pack("!HHIIBBHHH", 40_000, PORT, 1, 0, 5 << 4, 0x04, 0, 0, 0)
+
+    with inside(namespace, lambda: socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_TCP)) as raw:
+        until("the way is open", lambda: reached(namespace, {target}))
+        raw.sendto(reset, (target, 0))
+        until("a later packet has arrived", lambda: reached(namespace, {target}))
+
+    assert "counter packets 0 " in outside.sh("nft list table inet watch; nft delete table inet watch")
 
 
 def test_with_hosts_a_guest_reaches_everything(lab, peers):
