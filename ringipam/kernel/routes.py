@@ -39,8 +39,8 @@ from ringipam.model.kernel import Way as Way
 ROUTE_TABLE = 192
 """The protocol number of the routes of `route-table`, by which routing daemons select them."""
 BACKSTOP = METRIC + 1
-"""The metric of an `unreachable` route behind each route into a tunnel. The kernel deletes the routes of an interface
-that goes, as when `wireguard-go` ends with the service. The default route would then carry the packets unencrypted."""
+"""The metric of an `unreachable` route behind our other routes. The kernel deletes the routes of an interface that
+goes, as when `wireguard-go` ends with the service. The default route would then carry the packets, and unencrypted."""
 
 NEW_ROUTE = 24
 DELETE_ROUTE = 25

@@ -42,6 +42,8 @@ class Foreign:
         """They stay here until a restart, as the operator may come again."""
         self._containers: set[int] = set()
         """Addresses that would be among them, but are leased."""
+        self.name_servers: frozenset[int] = frozenset()
+        """As of the last look."""
         self._look_s = 0.0
         self._careful_until_s = 0.0
 
@@ -71,8 +73,8 @@ class Foreign:
         netlink = self._host.table.netlink
         near = cache(near)
         with Netlink(NETLINK_SOCK_DIAG) as sockets:
-            servers = set(name_servers())
-            used = connected_addresses(sockets).union(gateways(), servers)
+            self.name_servers = frozenset(name_servers())
+            used = connected_addresses(sockets).union(gateways(), self.name_servers)
         found = {
             address
             for address in used - self.addresses.keys()
@@ -89,7 +91,7 @@ class Foreign:
                 async with limit:
                     answer = await answer_to(self._host.node, Why(address))
                 # A host that does not answer may have a container that is the name server.
-                if answer.leases or (answer.missing and address in servers):
+                if answer.leases or (answer.missing and address in self.name_servers):
                     self._containers.add(address)
                     return
             self.addresses[address] = None

@@ -237,6 +237,8 @@ class RouteMaintainer:
             self._table.is_stale = True
         self._plan = plan
         self._entries.replan(plan.find_next_hop, plan.bridges)
+        if self.mode == "direct":
+            self._table.cover(observers.backstops())
         self.firewalls.want(plan.opening)
         self._publish(plan.routing)
 

@@ -20,6 +20,7 @@ import trio
 from msgspec.structs import replace
 
 from ringipam.errors import RequestError
+from ringipam.features.routes.backstops import backstops
 from ringipam.features.routes.entries import Entries
 from ringipam.features.routes.foreign import Foreign
 from ringipam.features.routes.hops import Observed, OwnSide, Ring, host_addresses, own_side
@@ -32,10 +33,21 @@ from ringipam.host.upkeep import answer_to
 from ringipam.kernel.addresses import Interface, addresses
 from ringipam.kernel.links import mtu_of
 from ringipam.kernel.netlink import Netlink
-from ringipam.kernel.routes import ELSEWHERE, PROTOCOL, NetworkChanges, Notices, Way, mtu_towards, way_to
+from ringipam.kernel.routes import (
+    ELSEWHERE,
+    PROTOCOL,
+    NetworkChanges,
+    Notices,
+    Route,
+    Way,
+    foreign_routes,
+    mtu_towards,
+    way_to,
+)
 from ringipam.kernel.sockets import connection_counts
 from ringipam.model.address import Cidr, parse_address
 from ringipam.model.hostport import parse_endpoint
+from ringipam.model.other_paths import SHORTEST
 from ringipam.server.routes import Asker
 
 RESOLVE_S = 10.0
@@ -52,6 +64,8 @@ class Observers:
         self.names = Names(self.on_new_addresses)
         self.kernel = KernelNetwork(host.table.netlink)
         self._wake = wake
+        self._first_peers = [address for peer in host.config.peers if (address := literal(peer)) is not None]
+        """They may not be members yet."""
         self._observed: Observed | None = None
         self._observed_at: object = None
         """The `version` of `_observed`."""
@@ -60,7 +74,7 @@ class Observers:
 
     @property
     def version(self) -> object:
-        return self.answers.version, self.names.version, self.kernel.version
+        return self.answers.version, self.names.version, self.kernel.version, self.foreign.name_servers
 
     async def ask(self, *, is_telling: bool) -> bool:
         """Ask the node, and maybe tell it our next hops. Returns whether more than prefixes has changed."""
@@ -78,6 +92,13 @@ class Observers:
         ranges = self.answers.ring.ranges
         self._foreign_inputs = self.version, connection_counts()
         return await self.foreign.look(ranges, self.kernel.gateways, lambda: own_side(self.observed()).networks)
+
+    def backstops(self) -> frozenset[Cidr]:
+        """Raises OSError."""
+        ring, _, hosts, _ = self.observed()
+        endpoints = (address for host in ring.found.tunnels.hosts for address in own_addresses(host))
+        needed = hosts.union(self._first_peers, endpoints, self.foreign.name_servers)
+        return backstops(ring.found.routed, needed, self.kernel.networks_of_others())
 
     def is_foreign_current(self) -> bool:
         """Whether another look would find the same."""
@@ -197,6 +218,7 @@ class KernelNetwork:
         self._addresses: list[Interface] | None = None
         self._ways: dict[int, Way | None] = {}
         self._gateways: Iterable[int] | None = None
+        self._of_others: list[Route] | None = None
         self.version = 0
 
     @contextmanager
@@ -213,6 +235,9 @@ class KernelNetwork:
         self.forget_ways()
         if any(route.protocol != PROTOCOL and route.gateway is not None for _, route in notices.routes):
             self._gateways = None
+        devices = {route.device for route in self._of_others or ()}
+        if devices & notices.devices or any(_is_network_of_others(route) for _, route in notices.routes):
+            self._of_others = None
         return notices
 
     def forget_ways(self) -> None:
@@ -223,6 +248,13 @@ class KernelNetwork:
     def forget_all(self) -> None:
         self.forget_ways()
         self._gateways = None
+        self._of_others = None
+
+    def networks_of_others(self) -> set[Cidr]:
+        """Return the networks to which other programs have routes. Raises OSError."""
+        if self._of_others is None:
+            self._of_others = list(filter(_is_network_of_others, foreign_routes(self._netlink)))
+        return {route.destination for route in self._of_others}
 
     def gateways(self) -> Iterable[int]:
         """Return the gateways in the routes of other programs. Raises OSError."""
@@ -254,6 +286,11 @@ class KernelNetwork:
                 return mtu_of(self._netlink, scopes[target])
             return mtu_towards(self._netlink, target)
         return None
+
+
+def _is_network_of_others(route: Route) -> bool:
+    prefix = route.destination
+    return route.protocol != PROTOCOL and SHORTEST[prefix.family] <= prefix.prefix_len < prefix.bits
 
 
 def _scopes(peers: Iterable[str]) -> dict[int, int]:

@@ -75,6 +75,8 @@ class FoundRoutes(Struct, frozen=True, gc=False):
     """Those of the ranges that another network may have by now."""
     unrouted: tuple[Cidr, ...] = ()
     """The parts of the ranges that are not behind a host: the hosts' networks, excluded addresses, and devices."""
+    routed: tuple[Range, ...] = ()
+    """The parts of the ranges that `own` and `others` cover, or would cover if each owner were there."""
     own_addresses: tuple[int, ...] = ()
     """The addresses in the ranges that hosts have themselves."""
     silent: frozenset[str] = frozenset()

@@ -199,6 +199,7 @@ class NextHops(Part):
         never_routed = self.pools.foreign.never_routed
         routes = {whole: _leaving_out(whole, found, yielded, never_routed) for whole, found in exceptions.items()}
         self._view.reframe(routes, host_of)
+        left_out = [at[:2] for stretches in routes.values() for at in stretches if not at.hop]
         tunnels = self._tunnels(members)
         others = [members[peer] for peer in self.members.others()]
         return FoundRoutes(
@@ -207,6 +208,7 @@ class NextHops(Part):
             follow_groups=bool(self.planned.group_at),
             retired=tuple(whole for whole in self.ranges.all if whole.range in self.pools.retired),
             unrouted=tuple(prefix for span in merged(unrouted) for prefix in prefixes_of(span)),
+            routed=tuple(difference([whole.range for whole in routes], left_out)),
             own_addresses=tuple(sorted(own_addresses)),
             silent=frozenset(self.members.others()).difference(self.members.in_reach()),
             titles=self._successors.titles(),

@@ -3,12 +3,16 @@
 It has a copy of that table, as a router has of its FIB, and corrects the copy by the kernel's notices. A prefix is open
 while its route may differ from the wanted one, and only open prefixes are touched. If the copy is stale, the table is
 read again. New routes come before old ones go, so that no packet takes the default route meanwhile.
+
+A backstop (backstops.py) must never take the packets of a route. So it comes after the routes, goes before them, and is
+left out while a shorter route of ours contains it.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Container, Iterable
 
 import trio
 
+from ringipam.features.routes.backstops import around
 from ringipam.kernel.netlink import Netlink
 from ringipam.kernel.routes import BACKSTOP, METRIC, PROTOCOL, Route, delete_route, each_route, put_route, routes
 from ringipam.model.address import TICKETS, Cidr
@@ -32,6 +36,10 @@ class RouteTable:
         self._is_alone = is_alone
         self._wanted: dict[Cidr, Route | None] = {}
         self._tunnelled: set[Cidr] = set()
+        self._covers: frozenset[Cidr] = frozenset()
+        """The prefixes that need a backstop, beside those that are tunnelled."""
+        self._covers_in: dict[Cidr, list[Cidr]] = {}
+        """Prefix → the longer ones in it that are in `_covers`."""
         self._there: dict[Cidr, Route] = {}
         self._backstops: dict[Cidr, Route] = {}
         self._open: set[Cidr] = set()
@@ -63,6 +71,16 @@ class RouteTable:
         self._wanted.pop(prefix, None)
         self._tunnelled.discard(prefix)
         self._open.add(prefix)
+
+    def cover(self, prefixes: frozenset[Cidr]) -> None:
+        """Want backstops for these prefixes."""
+        if prefixes != self._covers:
+            self._open.update(prefixes ^ self._covers)
+            self._covers = prefixes
+            self._covers_in = {}
+            for prefix in prefixes:
+                for shorter in around(prefix):
+                    self._covers_in.setdefault(shorter, []).append(prefix)
 
     def note(self, is_added: bool, route: Route) -> None:
         """Take a change that others have made. A route of theirs with our metric may have replaced ours."""
@@ -102,18 +120,22 @@ class RouteTable:
         unneeded: list[Cidr] = []
         bare: list[Route] = []
         taken, self._open = self._open, set()
+        taken.update([cover for prefix in taken for cover in self._covers_in.get(prefix, ())])
+        covered = {prefix for prefix in taken & self._covers if not self._is_inside_a_route(prefix, stays)}
         async for prefix in paced(taken, self._pause):
             self.refused.pop(prefix, None)
+            needs_backstop = prefix in covered or prefix in self._tunnelled
             if prefix in spared:
                 if prefix in self._wanted:
                     self._open.add(prefix)
-            elif prefix in self._wanted:
+            elif prefix in self._wanted or (needs_backstop and prefix not in self._there):
                 self.kept.add(prefix)
-                missing += self._missing(prefix)
-                if prefix in self._backstops and prefix not in self._tunnelled:
+                missing += self._missing(prefix, needs_backstop=needs_backstop)
+                if prefix in self._backstops and not needs_backstop:
                     bare.append(self._backstops[prefix])
             elif self._has(prefix) and _is_within(prefix, ranges):
                 unneeded.append(prefix)
+                missing += self._missing(prefix, needs_backstop=needs_backstop)
             else:
                 self.kept.discard(prefix)
         foreign = set(unneeded) - self.kept
@@ -125,11 +147,11 @@ class RouteTable:
         in_the_way = {prefix for prefix in ours if not ends.isdisjoint(_ends(prefix))} if ends else set()
         gone = {prefix for prefix in ours if prefix not in in_the_way and not stays(prefix)}
         self._open.update(set(unneeded) - in_the_way - gone)
-        await self._remove(in_the_way)
+        await self._remove(in_the_way, covered)
         await self._add(missing)
-        await self._remove(gone)
         async for route in paced(bare, self._pause):
             self._delete(route)
+        await self._remove(gone, covered)
         self.is_unfinished = bool(foreign or self.refused)
         return bool(in_the_way or gone or bare) or any(route.destination not in self.refused for route in missing)
 
@@ -137,6 +159,7 @@ class RouteTable:
         """Remove the routes that this process has set, and want none any more. Raises OSError."""
         async with self._changing:
             self._wanted.clear()
+            self.cover(frozenset())
             for route in routes(self._netlink):
                 if route.destination in self.kept and route.destination not in spared:
                     self._delete(route)
@@ -149,7 +172,7 @@ class RouteTable:
         self._backstops = {}
         self._noted = set()
         self.is_stale = False
-        self._open.update(self._wanted, self.kept)
+        self._open.update(self._wanted, self._covers, self.kept)
         async for route in paced(found, self._pause):
             if (route.destination, route.metric) not in self._noted:
                 self._know(route, is_there=True)
@@ -160,16 +183,26 @@ class RouteTable:
     def _has(self, prefix: Cidr) -> bool:
         return prefix in self._there or prefix in self._backstops
 
-    def _missing(self, prefix: Cidr) -> list[Route]:
-        route = self._wanted[prefix]
+    def _missing(self, prefix: Cidr, *, needs_backstop: bool) -> list[Route]:
+        route = self._wanted.get(prefix)
         found = [route] if route is not None and self._there.get(prefix) != route else []
-        if prefix in self._tunnelled and prefix not in self._backstops:
+        if needs_backstop and prefix not in self._backstops:
             found.append(Route(prefix, metric=BACKSTOP))
         return found
 
+    def _is_inside_a_route(self, prefix: Cidr, stays: Callable[[Cidr], bool]) -> bool:
+        return any(self._will_have(shorter, stays) for shorter in around(prefix))
+
+    def _will_have(self, prefix: Cidr, stays: Callable[[Cidr], bool]) -> bool:
+        """Whether a prefix has a route once the table is settled."""
+        if prefix in self._wanted:
+            return self._wanted[prefix] is not None or prefix in self._there
+        return prefix in self._there and stays(prefix)
+
     async def _add(self, missing: list[Route]) -> None:
         """The longest prefixes come first, as a shorter one would take their packets meanwhile."""
-        async for route in paced(sorted(missing, key=lambda route: -route.destination.prefix_len), self._pause):
+        ordered = sorted(missing, key=lambda route: (route.metric, -route.destination.prefix_len))
+        async for route in paced(ordered, self._pause):
             prefix = route.destination
             try:
                 put_route(self._netlink, route, is_tunnelled=prefix in self._tunnelled)
@@ -179,13 +212,17 @@ class RouteTable:
             else:
                 self._know(route, is_there=True)
 
-    async def _remove(self, prefixes: Iterable[Cidr]) -> None:
-        """The shortest prefixes go first, for the same reason."""
+    async def _remove(self, prefixes: Iterable[Cidr], covered: Container[Cidr]) -> None:
+        """The shortest prefixes go first, for the same reason. Those that are `covered` keep their backstops."""
         async for prefix in paced(sorted(prefixes, key=lambda prefix: prefix.prefix_len), self._pause):
-            for route in self._there.get(prefix), self._backstops.get(prefix):
-                if route is not None:
-                    self._delete(route)
-            self.kept.discard(prefix)
+            if prefix in covered:
+                self.kept.add(prefix)
+            else:
+                self.kept.discard(prefix)
+                if prefix in self._backstops:
+                    self._delete(self._backstops[prefix])
+            if prefix in self._there:
+                self._delete(self._there[prefix])
 
     def _delete(self, route: Route) -> None:
         delete_route(self._netlink, route)
