@@ -75,7 +75,7 @@ class Allocator(Part):
         self._election = election
         self._searches = searches
         self._demand = demand
-        self._finder = Finder(state, searches, demand, obstacles, lasting)
+        self.finder = Finder(state, searches, demand, obstacles, lasting)
         self._issuer = issuer
         self._lasting_answers = LastingAnswers(state, lasting)
         self._delays = Delays(state, election, searches, obstacles, lasting)
@@ -97,7 +97,7 @@ class Allocator(Part):
     def ask(self, request: int, verb: Request) -> None:
         due_ms = self.effects.now + verb.timeout_ms
         if isinstance(verb, SingleRequest):
-            pending = _Pending(verb, (self._finder.begin(verb, verb.timeout_ms),), due_ms)
+            pending = _Pending(verb, (self.finder.begin(verb, verb.timeout_ms),), due_ms)
         else:
             singles = verb.requests if isinstance(verb, AllocateAll) else ()
             claimed = []
@@ -106,7 +106,7 @@ class Allocator(Part):
                     raise RequestError("a user or machine gets one address per request: send one request per subnet")
                 if isinstance(single, ClaimAddress):
                     claimed.append(single.address)
-            items = [self._finder.begin(single, verb.timeout_ms) for single in singles]
+            items = [self.finder.begin(single, verb.timeout_ms) for single in singles]
             pending = _Pending(verb, items, due_ms, claimed)
         if not self._attempt(request, pending):
             self.requests.add(request, pending, verb.timeout_ms)
@@ -137,7 +137,7 @@ class Allocator(Part):
         taken = [*pending.claimed]
         for item in pending.items:
             try:
-                outcome = self._finder.find(item, taken, len(self.requests.open) + 1)
+                outcome = self.finder.find(item, taken, len(self.requests.open) + 1)
             except RingIpamError as error:
                 return self._finish(request, pending, error)
             if item.waiter is not None:

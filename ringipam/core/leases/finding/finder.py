@@ -7,6 +7,8 @@
 The allocator calls both methods. An attempt may ask other hosts for space, but it never creates a lease.
 """
 
+from collections.abc import Callable
+
 from msgspec.structs import replace
 
 from ringipam.api.leases import Allocate, ClaimAddress
@@ -18,7 +20,7 @@ from ringipam.core.lasting.rules import NO_COPIES
 from ringipam.core.leases.finding.addresses import AddressFinder, AddressItem
 from ringipam.core.leases.finding.blocks import BlockFinder, BlockItem
 from ringipam.core.leases.finding.claims import ClaimFinder
-from ringipam.core.leases.finding.item import Found, Item, Wait
+from ringipam.core.leases.finding.item import Found, Item, Vacancy, Wait
 from ringipam.core.leases.finding.sources import SingleRequest, SourceChooser
 from ringipam.core.ownership.demand import Demand
 from ringipam.core.ownership.search import Searches
@@ -41,6 +43,8 @@ class Finder(Part):
         self._addresses = AddressFinder(state, chooser, searches, lasting, demand, obstacles)
         self._blocks = BlockFinder(state, chooser, searches, lasting)
         self._claims = ClaimFinder(state, chooser, searches, lasting)
+        self.checks: list[Callable[[int], None]] = []
+        """Each raises an error if this host must not begin a lease at an address. Features add them."""
 
     def begin(self, verb: SingleRequest, timeout_ms: int) -> Item:
         """Make an item. Raise an error if no address could ever fit."""
@@ -69,6 +73,13 @@ class Finder(Part):
 
         Raises an error if waiting cannot help. `waiting` is the number of requests.
         """
+        found = self._find(item, taken, waiting)
+        if self.checks and isinstance(found, Vacancy):
+            for check in self.checks:
+                check(found.address)
+        return found
+
+    def _find(self, item: Item, taken: list[int], waiting: int) -> Found | Wait:
         verb = item.verb
         if self._chooser.are_outdated(item.sources, verb):
             self._choose_again(item)
