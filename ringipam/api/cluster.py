@@ -241,7 +241,8 @@ class ChangesReport(Report):
 class Apply(Request[ChangesReport], frozen=True):
     """Replace the address plan. Returns the `changes`, and the `version` of the new plan.
 
-    It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version.
+    It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version. It
+    raises InUseError if the plan would take leases out of a tenant, and NotReadyError if a silent host may have some.
     """
 
     plan: Annotated[Plan, Outer("As `GET /v1/plan` shows it.", read_plan, Json)]

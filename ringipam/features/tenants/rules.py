@@ -17,6 +17,7 @@ from ringipam.core.waiting import Waiting
 from ringipam.errors import FencedError, NotFoundError, NotReadyError, RequestError
 from ringipam.features.tenants.catching_up import CatchingUp, may_miss_revocations
 from ringipam.features.tenants.documents import GENERATION, STORED_TOKENS, generation_of, read_token, tenants_in
+from ringipam.features.tenants.emptied import EmptiedPools
 from ringipam.features.tenants.requests import (
     AddToken,
     RevokedReport,
@@ -27,7 +28,7 @@ from ringipam.features.tenants.requests import (
     ShowTokens,
     StoreToken,
 )
-from ringipam.features.tenants.tables import Tenant, withheld
+from ringipam.features.tenants.tables import tenants_of, withheld
 from ringipam.features.tenants.tokens import Token
 from ringipam.model.apart import TENANT
 from ringipam.model.names import names_text
@@ -44,6 +45,7 @@ def add_parts(peer: Peer, stored: Stored) -> None:
     Tokens(peer)
     CatchingUp(peer)
     Tenants(peer)
+    EmptiedPools(peer)
 
 
 class Tokens(Part):
@@ -196,8 +198,7 @@ class Tenants(Part):
         peer.planner.table_checks.append(self._check_plan)
 
     def _check_plan(self, plan: Plan) -> None:
-        tenants = {name.partition("/")[2]: entry for name, entry in plan.tables.items() if isinstance(entry, Tenant)}
-        for tenant, pool, reason in withheld(tenants, plan.pool, self.ranges.all):
+        for tenant, pool, reason in withheld(tenants_of(plan), plan.pool, self.ranges.all):
             raise RequestError(f"tenant {tenant}: the pool {pool} {reason}", keys=[TENANT, tenant])
 
     @override

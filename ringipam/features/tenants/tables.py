@@ -39,6 +39,10 @@ def _check_tenant(entry: Tenant, plan: Plan) -> Tenant:
 OF_TENANTS = {TENANT: Table(Tenant, TENANTS_MAX, _check_tenant)}
 
 
+def tenants_of(plan: Plan) -> dict[str, Tenant]:
+    return {name.partition("/")[2]: entry for name, entry in plan.tables.items() if isinstance(entry, Tenant)}
+
+
 def withheld(
     tenants: Mapping[str, Tenant], pools: Mapping[str, Pool], ranges: Sequence[Cidr]
 ) -> Iterator[tuple[str, str, str]]:

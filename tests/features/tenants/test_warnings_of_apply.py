@@ -12,7 +12,9 @@ POOLS = {"a": {"cidr": "10.32.0.64/28"}, "b": {"cidr": "10.32.0.80/28"}, "c": {"
 
 
 def plan(pools=POOLS, **tenants):
-    return {"pool": pools, "tenant": {name: {"pools": list(names)} for name, names in tenants.items()}}
+    """The tenants are open, as no lease could leave its tenant otherwise."""
+    tables = {name: {"pools": list(names)} for name, names in tenants.items()}
+    return {"pool": pools, "tenant": tables, "all": {"tenants": {"apart": False}}}
 
 
 @pytest.fixture
@@ -81,7 +83,7 @@ def test_an_empty_pool_and_a_pool_that_returns_to_its_holders_move_in_silence(cl
 def test_an_empty_file_removes_the_whole_plan_with_a_warning(cluster, apply):
     assert apply({}, "--merge") == []
     assert apply({}) == [
-        "the new plan is empty, so it removes the whole plan (3 [pool] tables, 2 [tenant] tables):"
+        "the new plan is empty, so it removes the whole plan (3 [pool] tables, 1 [all] table, 2 [tenant] tables):"
         " `apply --merge` removes nothing"
     ]
     assert cluster["host1"].plan()["plan"] == {}
