@@ -696,6 +696,27 @@ class PastLeaseDict(TypedDict):
     until: str
 
 
+class ZoneDict(TypedDict):
+    address: str
+    kind: str
+    """`inside` the routed parts of the ranges, `outside` of them, or `host`."""
+    network: str
+    tenant: str
+    project: str
+    """The name of its Docker or Podman network, while those are apart."""
+
+
+class ReachDict(TypedDict):
+    allowed: bool
+    rule: str
+    """The rule that decides, such as `same_network` or `other_tenant`."""
+    reason: str
+    source: ZoneDict
+    target: ZoneDict
+    unless: list[str]
+    """The cases in which an allowed connection is closed all the same."""
+
+
 class ExplanationDict(TypedDict):
     address: str
     range: str | None
@@ -722,6 +743,8 @@ class ExplanationDict(TypedDict):
     """The name that is leased with the address."""
     rests_s: NotRequired[int]
     """How long an address without a lease still rests."""
+    reach: NotRequired[ReachDict]
+    """With `to`: whether the address may reach that one."""
 
 
 class GuestDict(TypedDict):

@@ -62,7 +62,8 @@ class AsyncMethods:
     async def apply(self, plan: dict[str, Any], based_on: str = "", dry_run: bool = False) -> results.ChangesDict:
         """Replace the address plan. Returns the `changes`, and the `version` of the new plan.
 
-        It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version.
+        It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version. It raises
+        InUseError if the plan would take leases out of a tenant, and NotReadyError if a silent host may have some.
 
         :param plan: As `GET /v1/plan` shows it.
         :param based_on: The `version` of the plan that you have seen. If it is outdated, nothing is changed.
@@ -385,8 +386,10 @@ class AsyncMethods:
         :param prefix: As a CIDR, or one address.
         :param undo: Let the reports of the hosts count again."""
 
-    async def why(self, address: str | Address) -> results.ExplanationDict:
-        """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`."""
+    async def why(self, address: str | Address, to: str | Address | None = None) -> results.ExplanationDict:
+        """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`.
+
+        :param to: Also say whether `address` may connect to this address."""
 
 class BlockingMethods:
     def reconcile(
@@ -651,7 +654,8 @@ class BlockingMethods:
     def apply(self, plan: dict[str, Any], based_on: str = "", dry_run: bool = False) -> results.ChangesDict:
         """Replace the address plan. Returns the `changes`, and the `version` of the new plan.
 
-        It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version.
+        It raises RequestError if the plan is wrong, or if `based_on` is given and is not the current version. It raises
+        InUseError if the plan would take leases out of a tenant, and NotReadyError if a silent host may have some.
 
         :param plan: As `GET /v1/plan` shows it.
         :param based_on: The `version` of the plan that you have seen. If it is outdated, nothing is changed.
@@ -972,8 +976,10 @@ class BlockingMethods:
         :param prefix: As a CIDR, or one address.
         :param undo: Let the reports of the hosts count again."""
 
-    def why(self, address: str | Address) -> results.ExplanationDict:
-        """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`."""
+    def why(self, address: str | Address, to: str | Address | None = None) -> results.ExplanationDict:
+        """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`.
+
+        :param to: Also say whether `address` may connect to this address."""
 
 class Config(config.Config):
     """The options of `ringipam launch`, with the same defaults. Raises RequestError if they are invalid."""

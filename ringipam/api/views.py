@@ -8,8 +8,8 @@ from msgspec import UNSET, UnsetType, field
 
 from ringipam.api.fields import AddressField
 from ringipam.api.leases import LeaseReport
-from ringipam.api.request import Report, Request, about, served
-from ringipam.model.address import Range, address_text
+from ringipam.api.request import Outer, Report, Request, about, served
+from ringipam.model.address import Address, Range, address_text, parse_listed
 from ringipam.model.closed import Closed
 from ringipam.model.lease import Lease
 from ringipam.model.paths import RouteMode
@@ -201,6 +201,23 @@ class PastLeaseReport(Report):
     until: str
 
 
+class ZoneReport(Report):
+    address: str
+    kind: Annotated[str, about("`inside` the routed parts of the ranges, `outside` of them, or `host`.")]
+    network: str
+    tenant: str
+    project: Annotated[str, about("The name of its Docker or Podman network, while those are apart.")]
+
+
+class ReachReport(Report):
+    allowed: bool
+    rule: Annotated[str, about("The rule that decides, such as `same_network` or `other_tenant`.")]
+    reason: str
+    source: ZoneReport
+    target: ZoneReport
+    unless: Annotated[list[str], about("The cases in which an allowed connection is closed all the same.")]
+
+
 class ExplanationReport(Report):
     address: str
     range: Annotated[str | None, about("null outside the cluster's ranges.")]
@@ -216,6 +233,7 @@ class ExplanationReport(Report):
     range_state: RangeState = UNSET
     name: Annotated[str, about("The name that is leased with the address.")] | UnsetType = UNSET
     rests_s: Annotated[int, about("How long an address without a lease still rests.")] | UnsetType = UNSET
+    reach: Annotated[ReachReport, about("With `to`: whether the address may reach that one.")] | UnsetType = UNSET
 
 
 @served("GET /v1/why", "why", "read")
@@ -224,6 +242,13 @@ class Why(Request[ExplanationReport], frozen=True):
 
     address: AddressField
     timeout_ms: int = 2_000
+    to: Annotated[
+        int | None, Outer("Also say whether `address` may connect to this address.", parse_listed, str, also=Address)
+    ] = None
+    hosts: frozenset[int] = frozenset()
+    """Those of the two addresses that hosts have. The daemon adds this field and the next two."""
+    unrouted: tuple[Range, ...] = ()
+    is_closed_guest: bool = False
 
 
 class TransferReport(Report):

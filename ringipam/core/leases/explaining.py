@@ -5,7 +5,7 @@ inquiry checks whether a gateway is unused. Silence must never pass for "free": 
 owner is silent. A wanted address rests on the hosts that were asked, so that their answers stay true (S37).
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import chain
 from math import ceil
@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from ringipam.api.host import CheckGateway, GatewayAllowed
 from ringipam.api.leases import LeaseReport
-from ringipam.api.views import ExplanationReport, PastLeaseReport, Why
+from ringipam.api.views import ExplanationReport, PastLeaseReport, ReachReport, Why
 from ringipam.core.documents.kinds import GROUPS, POOLS
 from ringipam.core.events import FindPastLeases
 from ringipam.core.exchange import Exchange, Exchanges
@@ -31,7 +31,8 @@ from ringipam.core.unleased.gateways import Heard
 from ringipam.core.unleased.prefixes import by_prefix, describe
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.leases import AddressFound, AddressQuery, PastLease
-from ringipam.model.address import Range, address_text
+from ringipam.errors import RequestError
+from ringipam.model.address import Range, address_text, family_of
 from ringipam.model.lease import GROUP, SPARE, Lease, as_claimed, machine_of
 from ringipam.model.plan import description_in
 from ringipam.model.times import age_text
@@ -55,6 +56,8 @@ class Explaining(Part):
         self._reads: dict[int, tuple[str, AddressQuery]] = {}
         """Questions that wait for the disk, with the peer that asked."""
         self._counter = 0
+        self.explain_reach: Callable[[Why, int, Sequence[Lease]], ReachReport] | None = None
+        """The feature of networks sets it. It gets the target, and the leases of the source."""
 
     @override
     def messages(self) -> Messages:
@@ -66,9 +69,11 @@ class Explaining(Part):
 
     def ask(self, request: int, verb: Why) -> None:
         """Ask all reachable members, as any of them may have had the address."""
+        if verb.to is not None and family_of(verb.to) != family_of(verb.address):
+            raise RequestError("IPv4 and IPv6 do not reach each other: give two addresses of one family")
         self._requests.add(request, verb)
         query = partial(AddressQuery, address=verb.address)
-        done = partial(self._answer, request, verb.address)
+        done = partial(self._answer, request, verb)
         inquiry = self._inquiries.ask([self.me, *self.members.others()], query, verb.timeout_ms, done)
         self.asked(self.me, query(inquiry.number))  # the disk knows who had the address before
 
@@ -202,7 +207,8 @@ class Explaining(Part):
         found = own, self.register.at(address), smallest, *self.holders.reserved(address, address + 1)
         return [lease for lease in found if lease is not None]
 
-    def _answer(self, request: int, address: int, inquiry: Exchange[AddressFound]) -> None:
+    def _answer(self, request: int, verb: Why, inquiry: Exchange[AddressFound]) -> None:
+        address = verb.address
         owner = self.possession.ring.at(address).owner
         within = self.ranges.of(address)
         silent = [peer for peer in self.members.others() if not self.members.reachable(peer)]
@@ -235,6 +241,7 @@ class Explaining(Part):
                 range_state=self.pools.closed.get(within, UNSET) if within else UNSET,
                 name=(self._names.at and self._names.at(address)) or UNSET,
                 rests_s=ceil(rests_ms / 1000) or UNSET,
+                reach=self.explain_reach(verb, verb.to, leases) if self.explain_reach and verb.to else UNSET,
             ),
         )
 

@@ -322,3 +322,16 @@ def test_guests_are_closed_if_the_daemon_or_the_client_is_of_the_release_before(
         for namespace in of_old_daemon, of_old_client:
             until("the guest pings its host", partial(reaches, namespace, host.address))
             assert reached(namespace, {host.address}) == set()
+
+
+@pytest.mark.feature("networks")
+def test_why_knows_the_hosts_and_the_reach_of_a_guest_on_this_host(lab, peers):
+    host, other, _ = lab.hosts
+    (closed, _), _ = start(host, "asks-why")
+    (trusted, _), _ = start(host, "asks-why-too", reach="hosts")
+
+    for target in host.address, other.address:
+        found = host.json("why", str(closed.address), target)
+        assert (found["rule"], found["target"]["kind"]) == ("host", "host")
+        assert 'needs reach="hosts"' in found["unless"][0]
+        assert host.json("why", str(trusted.address), target)["unless"] == []
