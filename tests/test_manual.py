@@ -9,6 +9,7 @@ from pathlib import Path
 import cli_page
 import pytest
 import references
+import zones_table
 
 import ringipam
 from ringipam.api.request import OPERATIONS
@@ -29,6 +30,11 @@ def test_the_readme_and_the_manual_are_within_their_budget_of_words() -> None:
 def test_the_reference_of_the_command_line_is_current() -> None:
     if cli_page.PAGE.read_text() != cli_page.current():
         pytest.fail(f"docs/cli.md differs from the help texts: run `{cli_page.COMMAND}`", pytrace=False)
+
+
+def test_the_table_of_who_reaches_and_finds_whom_is_current() -> None:
+    if zones_table.PAGE.read_text() != zones_table.current():
+        pytest.fail(f"docs/networks.md differs from model/zones.py: run `{zones_table.COMMAND}`", pytrace=False)
 
 
 def test_the_reference_has_every_option_that_the_help_of_a_command_shows(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -115,7 +115,8 @@ def test_containers_of_a_bridge_reach_themselves_through_a_published_port(instal
 def test_the_daemon_decides_how_containers_are_connected(
     install: Install, tmp_path: Path, routes: str, main: str
 ) -> None:
-    running = Daemon(tmp_path / "h1", options=("--listen", "127.0.0.1:0", "--routes", routes))
+    without_ring = "--init", "observer"  # with a ring, it would leave routes on this machine
+    running = Daemon(tmp_path / "h1", options=("--listen", "127.0.0.1:0", "--routes", routes, *without_ring))
     try:
         running.start().close()
         install("--socket", str(running.socket))
