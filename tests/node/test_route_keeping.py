@@ -57,7 +57,7 @@ def test_a_host_keeps_its_address_in_the_tunnel_while_the_interface_is_missing()
 def test_a_change_that_is_undone_still_outdates_the_plan() -> None:
     """`ringipam tunnels` may have applied the change between two rounds."""
     node = SimulatedNode()
-    host = SimpleNamespace(node=node, table=SimpleNamespace(netlink=None))
+    host = SimpleNamespace(node=node, config=SimpleNamespace(peers=()), table=SimpleNamespace(netlink=None))
     observers = Observers(host, Entries("h1", table=None), on_moved=lambda _: None, wake=lambda: None)
     switch = answer(node.world, "h2", FindRoutes()).tunnels.switch
 
