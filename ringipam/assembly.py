@@ -127,6 +127,7 @@ async def _open_features(host: Host) -> AsyncIterator[None]:
     async with AsyncExitStack() as stack:
         for module in features.modules("host"):
             await stack.enter_async_context(module.open_host(host))
+        host.engines.expect_no_more()
         yield
 
 

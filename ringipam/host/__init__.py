@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from ringipam.api.request import Report, Verb
 from ringipam.host.announcements import Announcements
+from ringipam.host.engines import Engines
 from ringipam.host.guests import find_offer
 from ringipam.host.journal import Line
 from ringipam.host.presence import Presence
@@ -116,6 +117,7 @@ class Host:
         """Returns None unless the packets of containers go through tunnels."""
         self.follow_containers: Callable[[Callable[[Mapping[int, Endpoint]], None]], Awaitable[None]]
         """Calls its argument with what container engines know of each address, until it is cancelled."""
+        self.engines = Engines()
         self.serves_docker = False
         self.list_docker_networks: Callable[[Path], Awaitable[list[DockerNetwork]]]
         """Returns the networks of the Docker at a socket, or raises OSError."""

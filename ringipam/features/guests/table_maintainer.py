@@ -6,7 +6,12 @@ from contextlib import suppress
 
 import trio
 
+from ringipam.core.documents.kinds import NETWORKS
+from ringipam.core.documents.told import told_version
 from ringipam.core.peer import Peer
+from ringipam.core.plan.apart import DOCKER_NETWORKS
+from ringipam.core.plan.zones import CurrentZones
+from ringipam.core.ring.intervals import difference, merged
 from ringipam.errors import NotReadyError
 from ringipam.features.guests.forwarding import Forwarding, switched_off
 from ringipam.features.guests.table import TablePlan
@@ -17,12 +22,26 @@ from ringipam.kernel.exits import InterfaceChanges, read_interfaces
 from ringipam.kernel.filter.loop import Pace, follow_rules
 from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.workers import in_worker
-from ringipam.model.address import parse_address
+from ringipam.model.address import Range, parse_address
+from ringipam.model.zones import Zones
 
+RULES = "rules for the guests"
 PAUSE_S = 0.1
 PACE = Pace(least_s=PAUSE_S, most_s=PAUSE_S)
 START_S = 1.0
 """How long the first table waits for what the routes know."""
+
+
+def _version_of_ring(peer: Peer) -> object:
+    state = peer.state
+    projects = told_version(state, DOCKER_NETWORKS), peer.shared.changes((NETWORKS.prefix,))
+    return state.ranges.all, version_of_hosts(peer), projects
+
+
+def _projects_outside_networks(zones: Zones) -> list[Range]:
+    """`apart = false` opens the projects to each other, and not to guests."""
+    told = list(merged(subnet.range for whole in zones.ranges for subnet, _ in zones.projects.within(whole.range)))
+    return difference(told, [subnet.range for span in told for subnet, _ in zones.networks.within(span)])
 
 
 class Observer:
@@ -33,6 +52,7 @@ class Observer:
         self._forwarding = forwarding
         self.has_guests = False
         self._bridges: list[str] = []
+        self._zones = CurrentZones()
         self._plan: TablePlan | None = None
         self._planned_for: object = None
 
@@ -47,7 +67,8 @@ class Observer:
         host = self._host
         routing = host.routing or Routing()
         note = self._forwarding.note
-        inputs = peer.state, version_of_hosts(peer), host.node.ranges, routing, self._bridges, note, self.has_guests
+        of_host = host.node.ranges, routing, self._bridges, host.engines.bridges, note, self.has_guests
+        inputs = peer.state, _version_of_ring(peer), of_host
         if inputs != self._planned_for:
             self._planned_for = inputs
             self._plan = TablePlan(
@@ -57,6 +78,8 @@ class Observer:
                 own_server=parse_address(host.dns.address) if host.dns else None,
                 name_servers=[parse_address(text) for pool in peer.planned.pools.special.values() for text in pool.dns],
                 bridges=[name for name in self._bridges if name not in routing.uplinks],
+                projects=_projects_outside_networks(self._zones(peer.state)),
+                engine_bridges=[name for name in host.engines.bridges if name not in routing.uplinks],
                 cards=note.cards,
                 pod_bridges=note.pod_bridges,
                 by_routes=note.by_routes,
@@ -88,6 +111,8 @@ class TableMaintainer:
         self._problems = Problems()
         host.warn_by(lambda: list(self._problems.values()))
         self.is_wanted = trio.Event()
+        if has_guests:
+            host.engines.expect_filter(RULES)
         if (has_guests or self._forwarding.note.cards) and host.config.routes != "off":
             self.is_wanted.set()
 
@@ -127,20 +152,23 @@ class TableMaintainer:
         while self._host.routing is None and trio.current_time() < self._started_s + START_S:
             await trio.sleep(PAUSE_S)
         async with self._writing:
-            with self._problems.reporting("rules for the guests"):
+            with self._problems.reporting(RULES):
                 if self._written is None:
                     await self._observer.look_at_bridges()
                 plan = self._observer.plan()
                 await in_worker(self._table.keep, plan.content())
                 self._written = plan
+                self._host.engines.note_filter(RULES, is_written=True)
                 return True
             self._written = None
+            self._host.engines.note_filter(RULES, is_written=False)
             return False
 
     async def keep(self) -> None:
         """Look after each change of the ring, the routes, the bridges or nftables, until cancelled."""
         await self.is_wanted.wait()
-        news = self._host.node.watch(lambda peer: (peer.state.ranges.all, version_of_hosts(peer)))
+        news = self._host.node.watch(_version_of_ring)
+        self._host.engines.on_change.append(news.wake)
         self._host.on_routing.append(news.wake)
 
         async def follow_bridges() -> None:
