@@ -99,6 +99,7 @@ class RouteMaintainer:
         self._planned_for: object = None
         """The `_version` on which the plan rests."""
         self._missing = MissingRoutes()
+        host.engines.on_change.append(self._open_firewalls)
 
     @property
     def _ring(self) -> Ring:
@@ -239,8 +240,16 @@ class RouteMaintainer:
         self._entries.replan(plan.find_next_hop, plan.bridges)
         if self.mode == "direct":
             self._table.cover(observers.backstops())
-        self.firewalls.want(plan.opening)
+        self._open_firewalls()
         self._publish(plan.routing)
+
+    def _open_firewalls(self) -> None:
+        opening = self._plan.opening
+        to_engines = self._host.engines.may_open
+        if opening is None or to_engines is None:
+            self.firewalls.want(None)
+        else:
+            self.firewalls.want(opening._replace(to_engines=to_engines))
 
     async def _apply_to_tunnel(self) -> None:
         wanted = self._ring.found.tunnels

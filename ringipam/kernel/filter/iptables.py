@@ -6,6 +6,9 @@ behind all rules that may drop, and overrides only defaults (places.py). Docker 
 chain DOCKER and in `raw`, so we stand right before them. Before we accept a packet, we show it to the chain in which
 Docker closes its `--internal` networks.
 
+On this host: Docker also drops what pods, guests and Podman send to its containers, even replies. The same chain lets
+that pass. It has no rule between two bridges of one engine, so the engine still decides there.
+
 To and from the outside: Docker and ufw set the policy of FORWARD to DROP. Then we call a second chain at the end of
 FORWARD, for the containers of `cni install` and `podman create`, and for connections that this host has translated to a
 container of another host, as for a node port. It overrides the policy, and no rule.
@@ -49,7 +52,9 @@ UNMARKED = "-m mark --mark 0x0/0x6000"
 """kube-proxy (0x4000) and the plugin `portmap` (0x2000) mark the packets that they want masqueraded."""
 INSTALLED = ROUTED, "ringipam0"
 """The interfaces of the networks of `cni install`."""
-CONNECTED = *INSTALLED, "podman+"
+OF_PODMAN = "podman+"
+OF_DOCKER = "docker0", "br-+"
+CONNECTED = *INSTALLED, OF_PODMAN
 """The interfaces of `cni install`, and the bridges of `podman create`."""
 NEIGHBOURS = ROUTED, "docker0", "podman+", "cni-podman+", "nerdctl+"
 """Interfaces of other networks of containers. Only the policy may keep their unpublished ports closed."""
@@ -269,6 +274,7 @@ def _accepting(name: str, table: str, wanted: Opening, separations: Iterable[str
         *(f"-s {host} {way} -j {name}-TO" for host in early_hosts for way in ways),
         *(f"-s {part} -j RETURN" for part in wanted.unrouted),
         *(f"-s {managed} {way} -j {name}-TO" for way in ways + local_ways for managed in wanted.ranges),
+        *_with_engines(name, table, wanted),
         *(f"-s {managed} -j RETURN" for managed in wanted.ranges),
         *(f"-s {host} {way} -j {name}-TO" for host in late_hosts for way in ways),
     ]
@@ -279,6 +285,20 @@ def _accepting(name: str, table: str, wanted: Opening, separations: Iterable[str
         *(f"-d {host} -j {target}" for host in late_hosts for target in targets),
     ]
     return chains
+
+
+def _with_engines(name: str, table: str, wanted: Opening) -> list[str]:
+    """Docker's bridges can have any name, so the ways to them name only the other end."""
+    if not wanted.to_engines:
+        return []
+    cards = []
+    ways = [f"-i {device}" for device in CONNECTED]
+    if table == "filter":
+        cards = [f"{card} -j RETURN" for card in _through("-o", wanted.cards)]
+        ways = [f"-i {device}" for device in INSTALLED]
+        ways.append(f"-i {OF_PODMAN} ! -o {OF_PODMAN}")
+        ways += [f"-i {bridge} -o {device}" for bridge in OF_DOCKER for device in CONNECTED]
+    return [*cards, *(f"-s {managed} {way} -j {name}-TO" for way in ways for managed in wanted.ranges)]
 
 
 def _through(option: str, devices: Iterable[str]) -> list[str]:

@@ -28,7 +28,7 @@ from typing import NamedTuple, override
 from ringipam.kernel.filter import firewalld
 from ringipam.kernel.filter.blocks import ANY_CONTAINER, Block, blocking
 from ringipam.kernel.filter.hooks import HOOKS
-from ringipam.kernel.filter.iptables import CONNECTED, NEIGHBOURS, ROUTED
+from ringipam.kernel.filter.iptables import CONNECTED, INSTALLED, NEIGHBOURS, OF_DOCKER, OF_PODMAN, ROUTED
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import HARMLESS, Places, Ruleset
 from ringipam.kernel.filter.read import CHAIN, HAS_OWNER, HOOK, TABLE, UNREADABLE, Hook, Rule, from_nft, nft_firewall
@@ -389,13 +389,33 @@ def _rules(table: Table, hook: str, wanted: Opening, internal: Sequence[str]) ->
         for side in sides
         for name in ends
     ]
+    local = [[*way, *among_containers] for way in _with_engines(hook, wanted, internal)]
     if hook == "prerouting":
-        return rules + [[*interfaces(iifname=name), *pair] for name in wanted.devices for pair in pairs]
+        return rules + [[*interfaces(iifname=name), *pair] for name in wanted.devices for pair in pairs] + local
     rules += [[*interfaces(iifname=_pattern(ROUTED), oifname=_pattern(ROUTED)), *among_containers]]
     for way, other in ("iifname", "oifname"), ("oifname", "iifname"):
         others = beside(other, *internal)
         rules += [[*interfaces(**{way: name}), *others, *pair] for name in wanted.devices for pair in pairs]
-    return rules
+    return rules + local
+
+
+def _with_engines(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Json]]:
+    """Return the tests of the interfaces, for each way as in iptables.py."""
+
+    def test(key: str, device: str, operator: str = "==") -> Json:
+        return _match({"meta": {"key": key}}, _pattern(device), operator)
+
+    if not wanted.to_engines:
+        return []
+    if hook == "prerouting":
+        return [[test("iifname", device)] for device in CONNECTED]
+    ways = [[test("iifname", device)] for device in INSTALLED]
+    ways.append([test("iifname", OF_PODMAN), test("oifname", OF_PODMAN, "!=")])
+    ways += [[test("iifname", bridge), test("oifname", device)] for bridge in OF_DOCKER for device in CONNECTED]
+    if closed := sorted({*wanted.cards, *internal}):
+        neither = [_match({"meta": {"key": key}}, {"set": closed}, "!=") for key in ("iifname", "oifname")]
+        return [[*way, *neither] for way in ways]
+    return ways
 
 
 def _past_the_policy(wanted: Opening) -> list[list[Json]]:

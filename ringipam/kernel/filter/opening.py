@@ -30,10 +30,12 @@ class Opening(NamedTuple):
     """The sources and destinations inside each network that has a bridge here. They also pass between runtimes."""
     has_networks: bool = False
     """Whether the plan has networks. Routed containers of this host then reach each other without `devices`, too."""
+    to_engines: bool = False
+    """Whether the containers of Docker and Podman meet each other, and the pods and guests, on this host too."""
 
     @property
     def is_needed(self) -> bool:
-        return bool(self.devices or self.networks or self.has_networks)
+        return bool(self.devices or self.networks or self.has_networks or self.to_engines)
 
     def of_family(self, family: int) -> Opening:
         def only(prefixes: Sequence[Cidr]) -> list[Cidr]:
