@@ -52,6 +52,9 @@ def test_a_network_crosses_hosts_and_the_bridges_of_a_host_stay_apart(tmp_path: 
         for host in lab.hosts:
             host.run(f"ip address add fd77::{host.number}/64 dev br0 nodad")
         found_ring(lab.hosts, *options)
+        plan = tmp_path / "open.toml"
+        plan.write_text("[docker.networks]\napart = false\n")  # so that only Podman keeps its bridges apart
+        lab.hosts[0].cli("apply", str(plan), "--merge", "--yes")
         with Client(lab.hosts[0].socket) as first, Client(lab.hosts[1].socket) as second:
             first.create_network("front", ipv6=True)
             until("both hosts know the network", lambda: second.plan()["version"] == first.plan()["version"], WAIT_S)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 from daemons import until
 from lab import Host, Lab, entering, run
-from rulesets import forward_chain, nft, table
+from rulesets import docker_28, docker_29, forward_chain, nft, table
 
 from ringipam.kernel.filter import iptables, nftables
 from ringipam.kernel.filter.opening import Opening
@@ -123,9 +123,9 @@ class Site:
     def _listen(self) -> socket.socket:
         return socket.create_server(("", PORT), family=socket.AF_INET if self.family == 4 else socket.AF_INET6)
 
-    def admit(self, hosts: Sequence[str] = ()) -> None:
+    def admit(self, hosts: Sequence[str] = (), **changes: object) -> None:
         addresses = [parse_cidr(str(ip_network(self.addresses[name]))) for name in hosts]
-        opening = self._opening._replace(hosts=addresses)
+        opening = self._opening._replace(hosts=addresses, **changes)
         inside(self.h1.namespace, partial(iptables.admit, opening))
         assert inside(self.h1.namespace, partial(nftables.admit, opening)) == {}
 
@@ -226,6 +226,50 @@ def test_iptables_and_nftables_treat_packets_alike_but_for_two_differences(site:
         found = {packet: site.fate(packet, wait_s) for packet, wait_s in waits_s.items()}
 
     assert found == expected
+
+
+@contextmanager
+def closed_by_docker(site: Site, kind: str) -> Iterator[None]:
+    """Its bridge has a name that a user has chosen."""
+    address = site.addresses["bridged"]
+    if kind == "iptables":
+        docker = docker_28(site.h1, address, iptables.PROGRAMS[site.family])
+    else:
+        docker = table(site.h1, f"{site.ip} docker-bridges", docker_29(address).replace(" ip ", f" {site.ip} "))
+    with docker:
+        yield
+    site.admit()
+
+
+@pytest.mark.parametrize("kind", ["iptables", "nftables"])
+def test_a_host_without_peers_opens_docker_to_its_pods_only_when_told_and_to_no_stranger(site: Site, kind: str) -> None:
+    both_ways = Packet("client", "bridged"), Packet("bridged", "client")
+    with closed_by_docker(site, kind):
+        site.admit(devices=[])
+        assert site.fate(Packet("client", "bridged"), CLOSED_S) == DROPPED
+
+        site.admit(devices=[], to_engines=True)
+        assert [site.fate(packet, OPEN_S) for packet in both_ways] == [PASSES, PASSES]
+        strangers = Packet("outside", "bridged"), Packet("far", "bridged")
+        assert [site.fate(packet, CLOSED_S) for packet in strangers] == [DROPPED, DROPPED]
+
+
+@pytest.mark.parametrize("kind", ["iptables", "nftables"])
+def test_an_internal_network_stays_closed_to_the_pods_of_its_host(site: Site, kind: str) -> None:
+    with closed_by_docker(site, kind), ExitStack() as undo:
+        if kind == "iptables":
+            site.iptables("-N", "DOCKER-INTERNAL")
+            undo.callback(site.iptables, "-X", "DOCKER-INTERNAL")
+            undo.callback(site.admit, devices=[])
+            undo.callback(site.iptables, "-F", "DOCKER-INTERNAL")
+            site.iptables("-A", "DOCKER-INTERNAL", "-o", "dk0", "!", "-s", str(site.subnets["bridged"]), "-j", "DROP")
+        else:
+            rule = 'iifname != "dk0" drop comment "INTERNAL NETWORK INGRESS"'
+            nft(site.h1, f"insert rule {site.ip} docker-bridges to-bridge {rule}")
+        site.admit(devices=[], to_engines=True)
+
+        assert site.fate(Packet("client", "near"), OPEN_S) == PASSES
+        assert site.fate(Packet("client", "bridged"), CLOSED_S) == DROPPED
 
 
 @pytest.mark.parametrize("kind", ["iptables", "nftables"])

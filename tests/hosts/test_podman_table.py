@@ -30,9 +30,8 @@ def unknown_operators(host: Host) -> set[str]:
 def test_all_of_our_rules_have_known_operators(tmp_path: Path) -> None:
     dropping = NETAVARK.replace("priority filter;", "priority filter; policy drop;")
     with Lab(tmp_path, 1) as lab, table(host := lab.hosts[0], "inet netavark", dropping):
-        assert not inside(
-            host.namespace, partial(nftables.admit, Opening(6783, list(map(parse_cidr, RANGES)), [], ["br0"]))
-        )
+        opening = Opening(6783, list(map(parse_cidr, RANGES)), [], ["br0"], to_engines=True)
+        assert not inside(host.namespace, partial(nftables.admit, opening))
 
         assert "ringipam0" in nft(host, "list table inet netavark")
         assert not unknown_operators(host)

@@ -146,6 +146,33 @@ def test_an_invalid_packet_does_not_leave_with_the_address_of_its_guest(lab, pee
     assert "counter packets 0 " in outside.sh("nft list table inet watch; nft delete table inet watch")
 
 
+def test_a_guest_calls_no_engines_container_even_if_projects_are_open_or_the_subnet_is_not_told(lab, peers, tmp_path):
+    first, second, _ = lab.hosts
+    plan = tmp_path / "open.toml"
+    plan.write_text("[docker.networks]\napart = false\n")
+    first.cli("apply", str(plan), "--merge", "--yes")
+    leases, closed = start(first, "beside-engines")
+    _, trusted = start(first, "trusted-by-engines", reach="hosts")
+    engines = (first, "podman:web", "podman1"), (second, "podman:web", "podman1"), (first, "by-hand", "docker0")
+    containers = {}
+    with ExitStack() as stack:
+        stack.enter_context(serving(closed))
+        for host, holder, bridge in engines:
+            block = host.client.allocate(holder, RANGES[0], block=26).subnet
+            stack.callback(host.client.release, holder)
+            host.sh(f"ip link add {bridge} up type bridge; ip address add {block[1]}/26 dev {bridge}")
+            stack.callback(host.sh, f"ip link del {bridge}")
+            container = host.start_container(f"{block[2]}/26", bridge=bridge)
+            shell(container, f"ip route add default via {block[1]}")
+            stack.enter_context(serving(container))
+            containers[str(block[2])] = container
+
+        until("a trusted guest calls them", lambda: reached(trusted, list(containers)) == containers.keys())
+        until("a closed guest calls none", lambda: not reached(closed, list(containers)))
+        for container in containers.values():
+            until("it calls the guest", partial(reached, container, [str(leases[0].address)]))
+
+
 def test_with_hosts_a_guest_reaches_everything(lab, peers):
     _, namespace = start(lab.hosts[0], "trusted", reach="hosts")
     everything = peers | OUTSIDE | OWN_HOST | OTHER_HOST | METADATA | {UNPUBLISHED}

@@ -21,8 +21,11 @@ RULES = "nft --stateless list ruleset | sed -E '/^table .*-(6783|sources) /,/^}/
 HOOKS = "nft list table inet ringipam-6783 | grep -o 'hook [a-z]*'"
 WITHOUT_THE_FEATURE = """
 import ringipam.features as features
+from ringipam.host.engines import Engines
 features.FEATURES = tuple(name for name in features.FEATURES if name != "networks")
+Engines.may_open = True
 """
+"""The paths between Docker and pods open only on a host with the filter, whatever the plan has."""
 
 
 def lines(host: Host, script: str) -> list[str]:
