@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv6Address
 from typing import NamedTuple
 
 from ringipam.kernel.filter.changes import Element
-from ringipam.kernel.filter.text import PROTOCOLS, block, members
+from ringipam.kernel.filter.text import block, members
 from ringipam.model.address import Cidr, Range, to_address
 from ringipam.model.networks import Networks
 
@@ -50,19 +50,31 @@ class SubnetSet(NamedTuple):
 
     def test(self, *fields: str) -> str:
         """Return the test whether these fields of a packet, such as `daddr`, are in the set."""
-        masks = zip(fields, map(self._mask, self.lengths), strict=True)
-        masked = " . ".join(f"{PROTOCOLS[self.family]} {field} & {mask}" for field, mask in masks)
-        return f"{masked} @{self.name}"
+        tests = (_masked(self.family, field, length) for field, length in zip(fields, self.lengths, strict=True))
+        return f"{' . '.join(tests)} @{self.name}"
 
     def declaration(self, keys: Iterable[Key]) -> str:
         kind = " . ".join(f"ipv{self.family}_addr" for _ in self.lengths)
-        elements = (" . ".join(str(to_address(subnet.start)) for subnet in key) for key in keys)
+        elements = (" . ".join(map(first_address, key)) for key in keys)
         return block(f"set {self.name}", [f"type {kind}", f"elements = {members(elements)}"])
 
-    def _mask(self, length: int) -> IPv4Address | IPv6Address:
-        if self.family == 4:
-            return IPv4Address((1 << 32) - (1 << 32 - length))
-        return IPv6Address((1 << 128) - (1 << 128 - length))
+
+def _masked(family: int, field: str, length: int) -> str:
+    if family == 4:
+        return f"ip {field} & {IPv4Address((1 << 32) - (1 << 32 - length))}"
+    return f"ip6 {field} & {IPv6Address((1 << 128) - (1 << 128 - length))}"
+
+
+def masked(field: str, subnets: Iterable[Cidr]) -> Iterator[tuple[str, list[Cidr]]]:
+    """Yield the subnets of each prefix length, behind the masked field that gives their `first_address`."""
+    alike: dict[str, list[Cidr]] = {}
+    for subnet in subnets:
+        alike.setdefault(_masked(subnet.family, field, subnet.prefix_len), []).append(subnet)
+    yield from alike.items()
+
+
+def first_address(subnet: Cidr) -> str:
+    return str(to_address(subnet.start))
 
 
 def keys_of(networks: Networks) -> Iterator[Key]:

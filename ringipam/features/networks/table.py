@@ -10,18 +10,13 @@ route, from the address of the other interface.
 from collections.abc import Collection
 from typing import NamedTuple
 
-from ringipam.features.networks.apart_filter import ProjectFilter, Rules
+from ringipam.features.networks.apart_filter import NOT_FORWARDED, ProjectFilter, Rules
 from ringipam.features.networks.filter import Filter
 from ringipam.features.networks.subnet_sets import SubnetSet
 from ringipam.kernel.filter.hooks import Chain
 from ringipam.model.address import parse_cidr
 from ringipam.model.networks import Network, Networks
 
-NOT_FORWARDED = (
-    "fib daddr type local accept",
-    # Containers of one bridge find each other from link-local addresses.
-    "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255 accept",
-)
 OPEN = "ct state established,related accept", "ct status dnat accept"
 """A translated packet is for a published port, or a Service of Kubernetes."""
 NO_RULES = Rules([], [], [], [])
@@ -48,8 +43,10 @@ class ZonesTable(NamedTuple):
         chains = [base.into_network(sets), *self.tenants.chains, *self.projects.chains]
         if base.networks:
             chains.append(Chain.ZONES.text([*NOT_FORWARDED, *base.forged(sets), *OPEN, *new]))
-        elif new:
+        elif self.tenants.new:
             chains.append(Chain.ZONES.text([*OPEN, *NOT_FORWARDED, *new]))
+        elif new:
+            chains.append(Chain.ZONES.text([*OPEN, *new]))
         if crossing := [*base.crossing(sets), *self.tenants.crossing]:
             chains.append(Chain.SERVICES.text(crossing))
         vouched: list[str] = []

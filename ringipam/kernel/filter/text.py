@@ -18,10 +18,15 @@ def counted(counter: str, verdict: str = "drop") -> str:
     return f'counter name "{counter}" {verdict}'
 
 
+def is_forged(uplinks: Collection[str] = ()) -> str:
+    """Return the test whether a packet poses as another sender. A host knows where a source really is."""
+    local = f"iifname != {quoted(uplinks)} " if uplinks else ""
+    return f"{local}fib saddr . iif oif missing"
+
+
 def drop_forged(packets: str, uplinks: Collection[str] = ()) -> str:
-    """Return a rule that drops these packets if they pose as another sender. A host knows where a source really is."""
-    local = f" iifname != {quoted(uplinks)}" if uplinks else ""
-    return f"{packets}{local} fib saddr . iif oif missing {counted('forged_source')}"
+    """Return a rule that drops these packets if they are forged."""
+    return f"{packets} {is_forged(uplinks)} {counted('forged_source')}"
 
 
 def per_family(match: str, addresses: Sequence[Range], rest: str) -> Iterator[str]:

@@ -61,7 +61,7 @@ class Site:
         for place, name in self.names.items():
             add_namespace(name)
             stack.callback(remove_namespace, name)
-            self.shell(place, "cd /proc/sys/net; echo 0 | tee ipv6/conf/*/accept_dad")
+            self.shell(place, "ip link set lo up; cd /proc/sys/net; echo 0 | tee ipv6/conf/*/accept_dad")
         self.connect("receiver", "lan", "sender", "lan")
         for place in TARGETS:
             self.connect("receiver", place, place)
@@ -181,6 +181,22 @@ def test_a_host_that_cannot_filter_gets_into_projects_but_not_into_networks(site
     site.write("receiver", receiver, ProjectFilter(receiver, PROJECTS))
 
     assert site.reached("sender", ttl=31) == {"shop", "plain"}
+
+
+def test_a_local_container_of_another_project_cannot_seal(site: Site) -> None:
+    site.write("receiver", UNAWARE, ProjectFilter(UNAWARE, projects_of([told("shop", "staging")])))
+
+    assert site.reached("staging") == {"staging", "plain"}
+
+
+def test_a_local_address_beyond_the_ranges_gets_into_a_project_only_by_an_exit(site: Site) -> None:
+    base = UNAWARE._replace(ranges=[subnet.range for subnet in told("shop", "plain")])
+
+    site.write("receiver", base, ProjectFilter(base, PROJECTS, exits=()))
+    assert site.reached("staging") == {"staging", "plain"}
+
+    site.write("receiver", base, ProjectFilter(base, PROJECTS, exits=["staging"]))
+    assert site.reached("staging") == {*TARGETS}
 
 
 def test_the_counters_name_the_rule_and_outlast_a_new_table(site: Site) -> None:
