@@ -189,10 +189,9 @@ def visible[Value](asker: Collection[Zone], records: Iterable[Named[Value]], net
 
 def nearest[Value](asker: Collection[Zone], records: list[Named[Value]]) -> list[Named[Value]]:
     """The second half: keep those that share the most labels with the asker, and then have the fewest others."""
-    zones = {record.zone for record in records}
-    if len(zones) < 2:
+    if len(records) < 2:
         return records
-    nearness = {zone: _nearness(asker, zone) for zone in zones}
+    nearness = {zone: _nearness(asker, zone) for zone in {record.zone for record in records}}
     best = max(nearness.values())
     return [record for record in records if nearness[record.zone] == best]
 

@@ -29,7 +29,8 @@ class Candidates(Part):
         self._state = state
         self._index = index
         self._current = CurrentZones()
-        self._zones = Zones()
+        self.zones = Zones()
+        """As of the last `update`."""
         self._by_name: dict[str, list[Candidate]] = {}
         """What `named` has returned. A thousand networks can each have a `db`."""
         self._in_projects: dict[Entry, Zone] = {}
@@ -40,60 +41,58 @@ class Candidates(Part):
         self._ending = self.timers.new(self._end_empty)
         index.on_change.append(self._changed)
 
-    def zones(self) -> Zones:
+    def update(self) -> None:
+        """Read the zones again. The server does so with each asker, and forgets its askers after a second."""
         zones = self._current(self._state)._replace(unrouted=self.unrouted())
-        if zones != self._zones:
+        if zones != self.zones:
             self._by_name = {}
-        self._zones = zones
-        return zones
+        self.zones = zones
 
     def named(self, name: str) -> Sequence[Candidate]:
         """Return nothing for a name that has only empty records, as these then hide nothing."""
         if name not in self._index.by_name:
             return ()
-        zones = self.zones()
         if name not in self._by_name:
-            records = [self._candidate(entry, zones) for entry in self._index.by_name[name]]
+            records = [self._candidate(entry) for entry in self._index.by_name[name]]
             self._by_name[name] = [*records, *self._empty.get(name, ())]
         return self._by_name[name]
 
     def at(self, address: int) -> list[Candidate]:
-        zones = self.zones()
-        return [self._candidate(entry, zones) for entry in self._index.by_address.get(address, ())]
+        return [self._candidate(entry) for entry in self._index.by_address.get(address, ())]
 
-    def _candidate(self, entry: Entry, zones: Zones) -> Candidate:
+    def _candidate(self, entry: Entry) -> Candidate:
         peer, record = entry
-        return Named(self._note_zone(entry, zones), entry, record.is_alias, peer == LASTING)
+        return Named(self._note_zone(entry), entry, record.is_alias, peer == LASTING)
 
-    def _note_zone(self, entry: Entry, zones: Zones) -> Zone:
+    def _note_zone(self, entry: Entry) -> Zone:
         _, record = entry
-        zone = zones.of(record.address)
+        zone = self.zones.of(record.address)
         if zone.is_of_engine:
             self._in_projects[entry] = zone
         return zone
 
     def _changed(self, added: Changes, removed: Changes) -> None:
-        zones = self.zones()
+        self.update()
         ended: dict[str, set[Candidate]] = {}
         for name, entry in removed:
             self._by_name.pop(name, None)
-            ended.setdefault(name, set()).add(self._emptied(entry, zones))
+            ended.setdefault(name, set()).add(self._emptied(entry))
         for name, entry in added:
             self._by_name.pop(name, None)
-            self._note_zone(entry, zones)
+            self._note_zone(entry)
         for name, records in ended.items():
-            if self._is_in_several_zones(name, records, zones):
+            if self._is_in_several_zones(name, records):
                 self._keep_empty(name, records)
 
-    def _emptied(self, entry: Entry, zones: Zones) -> Candidate:
-        record = self._candidate(entry, zones)
+    def _emptied(self, entry: Entry) -> Candidate:
+        record = self._candidate(entry)
         return record._replace(zone=self._in_projects.pop(entry, record.zone), value=None)
 
-    def _is_in_several_zones(self, name: str, ended: set[Candidate], zones: Zones) -> bool:
+    def _is_in_several_zones(self, name: str, ended: set[Candidate]) -> bool:
         labels = next(iter(ended)).zone.labels
         if any(record.zone.labels != labels for record in (*ended, *self._empty.get(name, ()))):
             return True
-        return any(zones.of(record.address).labels != labels for _, record in self._index.by_name.get(name, ()))
+        return any(self.zones.of(record.address).labels != labels for _, record in self._index.by_name.get(name, ()))
 
     def _keep_empty(self, name: str, records: set[Candidate]) -> None:
         self._empty.setdefault(name, set()).update(records)
