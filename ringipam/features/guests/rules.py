@@ -25,7 +25,7 @@ from ringipam.core.peer import Peer
 from ringipam.core.waiting import Waiting
 from ringipam.core.wire.limits import SWEEPS_PROTOCOL
 from ringipam.features.guests.messages import ADDRESSES_MAX, SweepWanted, Swept
-from ringipam.model.address import address_text, parse_address
+from ringipam.model.address import ALL_ADDRESSES, address_text, parse_address
 
 OWED = Keys("sweeps owed/", WORDS)
 """For each member, the addresses that it has yet to sweep."""
@@ -172,7 +172,8 @@ class SweepsForOthers(Part):
 
     def _wanted(self, asker: str, question: SweepWanted) -> None:
         if asker in self.members and not self.members.gone(asker):
-            self._questions[asker] = question
+            addresses = tuple(address for address in question.addresses if address in ALL_ADDRESSES)
+            self._questions[asker] = SweepWanted(question.number, addresses)
             self._hand_out()
 
     def _next(self, request: int, verb: NextSweeps) -> None:
