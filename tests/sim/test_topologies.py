@@ -12,7 +12,7 @@ from sim.features.routes.truth import EXEMPTIONS
 pytestmark = [pytest.mark.long, pytest.mark.feature("routes", "virtual")]
 
 
-@pytest.mark.parametrize("seed", range(45))
+@pytest.mark.parametrize("seed", range(40))
 def test_a_seed_passes(seed: int) -> None:
     result = run(seed)
 

@@ -235,7 +235,8 @@ class _Run:
             self.world.ask(
                 host.name, Allocate(self._id(), subnet, TIMEOUT_MS, labels={} if is_docker else {VIA: "cni"})
             )
-            self._topology.attach(host.name, "runtime", subnet)
+            if not self._topology.attach(host.name, "runtime", subnet):
+                self._truth.facts.append(Fact("runtime", subnet, host.name, is_present=False))
             self._keepers[host.name].look()
 
     def _name_router(self, host: Host) -> None:

@@ -105,9 +105,14 @@ class NoPathIsLost(_Oracle):
             leases = [lease for lease in truth.past if lease.at in whole.range]
             if any(lease.class_ in (CONTAINER, BLOCK) for lease in leases):
                 continue
-            if any(covers(whole, prefix) for prefix in truth.kernels[host].ours):
-                is_released = any(truth.is_released(lease.host) for lease in leases)
-                self._require(limits.RELEASED if is_released else "", f"{host} routes {whole}, which has no container")
+            excluded = [fact.prefix for fact in truth.facts if fact.kind == "excluded"]
+            claims = {lease.at for lease in leases if any(lease.at in prefix.range for prefix in excluded)}
+            is_released = any(truth.is_released(lease.host) for lease in leases)
+            limit = limits.RELEASED if is_released else ""
+            for prefix in truth.kernels[host].ours:
+                if covers(whole, prefix):
+                    violation = f"{host} routes {prefix} of {whole}, which has no container"
+                    self._require(limits.LEASED if claims.issuperset(addresses(prefix)) else limit, violation)
 
     def _check_tunnel_address(self, host: Host) -> None:
         """An address on the tunnel's interface hides the device that has it."""

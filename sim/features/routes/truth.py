@@ -27,6 +27,7 @@ LEARNED = "exempt: a routing daemon has set the route"
 MEMBER = "exempt: the route leads through a member"
 INDIRECT = "exempt: a host without direct routes ignores routers"
 OUR_BRIDGE = "exempt: a bridge has a leased or named subnet"
+OWN_BLOCK = "exempt: a route leads into a block that its host has leased"
 USED = "exempt: `range use` has overruled the prefix"
 UNHEARD = "exempt: the lease is older than the news"
 NAMED = "exempt: a request names a network in which its host cannot search"
@@ -35,7 +36,7 @@ RULE_1 = "exempt: a host reaches a container's address otherwise"
 NO_ROUTES = "exempt: a container is on a LAN, or in a covered range"
 SHADOWED = "exempt: a host or router has got the address of an older lease"
 EXEMPTIONS = (
-    *(RELEASED, LARGER, WHOLE, HALF, LEARNED, MEMBER, INDIRECT, OUR_BRIDGE),
+    *(RELEASED, LARGER, WHOLE, HALF, LEARNED, MEMBER, INDIRECT, OUR_BRIDGE, OWN_BLOCK),
     *(USED, UNHEARD, NAMED, LEASED, RULE_1, NO_ROUTES, SHADOWED),
 )
 
@@ -129,6 +130,8 @@ class Truth(WorldListener):
             return LARGER
         if fact.kind == "router" and self._world.hosts[fact.host].settings.routes != "direct":
             return INDIRECT
+        if fact.kind == "router" and any(block.host == fact.host for block in self._blocks_over(fact.prefix)):
+            return OWN_BLOCK
         if fact.kind in BRIDGES and self._is_planned(fact.prefix):
             return OUR_BRIDGE
         return {"learned": LEARNED, "through a member": MEMBER}.get(fact.kind, "")
@@ -141,8 +144,10 @@ class Truth(WorldListener):
 
     def _is_planned(self, subnet: Cidr) -> bool:
         pools = (fact.prefix for fact in self.facts if fact.kind in POOLS)
-        is_in_block = any(lease.class_ == BLOCK and covers(lease.block, subnet) for lease in self.past)
-        return is_in_block or subnet in (*self._world.ranges, *pools)
+        return subnet in (*self._world.ranges, *pools) or bool(self._blocks_over(subnet))
+
+    def _blocks_over(self, prefix: Cidr) -> list[Lease]:
+        return [lease for lease in self.past if lease.class_ == BLOCK and covers(lease.block, prefix)]
 
     def _limit_of_telling(self, fact: Fact) -> str:
         """Small prefixes are told first."""
