@@ -67,7 +67,9 @@ def test_containers_of_two_hosts_reach_each_other_and_a_host_leaves_only_without
         assert one != other
         assert address.startswith(other.removesuffix("0/24"))
         assert first.pings("c1", address.partition("/")[0])
-        h2.cli("claim", "known", address)
+        assert "is in use by podman:web" in h2.fails("claim", "known", address)[1]
+        known = h2.allocate("known").partition("/")[0]
+        h2.run("ip", "address", "add", f"{known}/32", "dev", "lo")
         shown = (json.loads(host.run(*RINGIPAM, "routes", "--json", f"--socket={host.socket}")) for host in (h1, h2))
         there, back = (found["tests"][0] for found in shown)
         assert (there["result"], back["result"], "ping one yourself" in back["detail"]) == ("ok", "not tested", True)
