@@ -28,6 +28,16 @@ CHECKS = OWN_PATHS, OTHER_PATHS, ISSUED, GRANTED, REFUSED, REACHED
 
 WITHOUT_ROUTES: tuple[Kind, ...] = "card", "vpn", "router", "excluded", "covered", *POOLS
 """No host routes to the neighbours in these."""
+OF_DEVICES: tuple[Kind, ...] = "card", "vpn", "router"
+"""A claim by hand in these records a device."""
+
+
+def _names(verb: Allocate | AllocateBlock, fact: Fact) -> bool:
+    """Whether a request names a prefix: by a subnet inside it, or by a span inside a told part of a range."""
+    if verb.subnet is not None and covers(fact.prefix, verb.subnet):
+        return True
+    span = verb.span if isinstance(verb, Allocate) else None
+    return span is not None and fact.kind in TOLD and fact.prefix.range.covers(span)
 
 
 class _Oracle(Checker):
@@ -95,6 +105,9 @@ class NoPathIsLost(_Oracle):
         for _, lease in self._truth.leases():
             if address in lease.span and (lease.class_ in (CONTAINER, BLOCK) or is_excluded):
                 return limits.LEASED
+            is_told = any(other.kind in TOLD for other in self._facts_at(address))
+            if address in lease.span and is_told and lease.lease not in self._truth.devices:
+                return limits.UNHEARD
         is_released = self._truth.is_released(self.world.owner_of(address_text(address)))
         return limits.RELEASED if is_released and fact.kind not in POOLS else ""
 
@@ -152,6 +165,14 @@ class NoForeignAddressIsIssued(_Oracle):
                 self._check_engines(request.host, leased.lease)
                 if isinstance(verb, Allocate):
                     self._check_neighbours(request.host, verb, leased.lease, known)
+                elif isinstance(verb, ClaimAddress) and self._is_among_devices(request.host, leased.lease, known):
+                    self._truth.devices.add(leased.lease.lease)
+
+    def _is_among_devices(self, host: str, lease: Lease, known: set[Fact]) -> bool:
+        truth = self._truth
+        facts = (fact for fact in known if fact.kind in OF_DEVICES and lease.at in fact.prefix.range)
+        binding = (fact for fact in facts if not (truth.is_over(fact) or truth.limit(fact, host)))
+        return any(fact.prefix not in self.world.ranges for fact in binding)
 
     def _check_prefixes(self, host: str, verb: Verb, lease: Lease, known: set[Fact]) -> None:
         truth = self._truth
@@ -168,8 +189,7 @@ class NoForeignAddressIsIssued(_Oracle):
             return lease.class_ != BLOCK  # its containers do not get that address
         if fact.kind == "covered" or fact.prefix == self.world.address_range:
             return False
-        is_named = verb.subnet is not None and covers(fact.prefix, verb.subnet)
-        return fact.kind in ("excluded", "unmanaged", "virtual") or not is_named
+        return fact.kind in ("excluded", "unmanaged", "virtual") or not _names(verb, fact)
 
     def _check_engines(self, host: str, lease: Lease) -> None:
         for holder, block in self._truth.leases():
@@ -184,7 +204,7 @@ class NoForeignAddressIsIssued(_Oracle):
                 can_search = fact.kind == "card" and self.world.hosts[host].settings.routes != "off"
                 if can_search:
                     self.fail(f"{host} has issued {lease.address}, a device in {fact}")
-                if verb.subnet is not None and covers(fact.prefix, verb.subnet):
+                if _names(verb, fact):
                     self.world.mark(limits.NAMED)
 
 

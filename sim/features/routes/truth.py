@@ -66,6 +66,8 @@ class Truth(WorldListener):
         self.subnets: set[Cidr] = set()
         """Those that were ever leased, or named by a runtime."""
         self.claimed: set[int] = set()
+        self.devices: set[str] = set()
+        """The numbers of the claims whose host could know that they lie among devices. They get no routes."""
 
     @override
     def committed(self, host: Host, changes: tuple[Change, ...]) -> None:
