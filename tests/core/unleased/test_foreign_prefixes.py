@@ -11,6 +11,7 @@ from ringipam.api.cluster import AddRange, RemovePeers, UsePrefix
 from ringipam.api.host import LookAround, NoteSubnet
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowStatus
+from ringipam.core.leases.finding.sources import SourceChooser
 from ringipam.core.unleased.own_prefixes import LINGER_S, REMEMBERED_S, Memory
 from ringipam.core.unleased.prefixes import Foreign, read_words, table_of
 from ringipam.core.wire.claims import Claim, Segment
@@ -195,6 +196,18 @@ def test_a_path_into_a_part_of_the_lan_is_foreign_unless_it_leads_to_macvlan_con
     sees(world, "h2", OtherPath(RANGE, "eth0"), OtherPath(LAN, "dev1", is_shim=is_shim))
 
     assert (str(LAN) in foreign(world, "h1")) != is_shim
+
+
+def test_a_waiting_request_does_not_spill_into_a_range_that_turns_out_to_be_a_lan() -> None:
+    world, second = world_of(1, checked=False), parse_cidr("10.0.8.0/24")
+    answer(world, "h1", AddRange(second, 5_000))
+    state = world.hosts["h1"].peer.state
+    chooser, verb = SourceChooser(state, None), Allocate("c1", None, 5_000)
+    sources = chooser.choose(verb)
+
+    sees(world, "h1", OtherPath(second, "eth1"))
+
+    assert chooser.are_outdated(sources, verb)
 
 
 def test_range_use_overrules_one_prefix_until_it_is_undone() -> None:

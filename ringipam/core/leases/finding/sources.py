@@ -40,6 +40,9 @@ class Sources(Struct):
     """The cluster's preferred ranges at that time."""
     closed: Mapping[Cidr, str] = {}
     """The draining and retired ranges at that time."""
+    later: tuple[Cidr, ...] = ()
+    lans: tuple[Cidr, ...] = ()
+    """Both as in `Ranges` at that time. A newcomer learns them after the ranges."""
     current: tuple[Source, ...] = ()
     """Where the address may come from. Empty until this host knows the cluster's ranges and the request's pool."""
     held_back: tuple[Source, ...] = ()
@@ -72,7 +75,7 @@ class SourceChooser(Part):
             if may_lack_pool(self, verb.pool):
                 return Sources(self.pools.all)
             verb = replace(verb, subnet=pool_named(self.pools.all, verb.pool).subnet)
-        sources = Sources(self.pools.all, self.ranges.preferred, self.pools.closed)
+        sources = Sources(self.pools.all, self.ranges.preferred, self.pools.closed, self.ranges.later, self.ranges.lans)
         if isinstance(verb, ClaimAddress):
             sources.current = (Source(enclosing(verb.address, verb.prefix_len)),)
             if not verb.outside and self.ranges.of(verb.address) is None:
@@ -122,7 +125,8 @@ class SourceChooser(Part):
 
     def are_outdated(self, sources: Sources, verb: SingleRequest) -> bool:
         """Whether the ranges, or pools that matter to this request, have changed since `choose`."""
-        return sources.ranges != self.ranges.preferred or (
+        ranges = self.ranges
+        return (sources.ranges, sources.later, sources.lans) != (ranges.preferred, ranges.later, ranges.lans) or (
             sources.pools is not self.pools.all
             and (bool(sources.held_back) or getattr(verb, "pool", "") != "" or sources.closed != self.pools.closed)
         )
