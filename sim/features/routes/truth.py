@@ -27,7 +27,7 @@ LEARNED = "exempt: a routing daemon has set the route"
 MEMBER = "exempt: the route leads through a member"
 INDIRECT = "exempt: a host without direct routes ignores routers"
 OUR_BRIDGE = "exempt: a bridge has a leased or named subnet"
-OWN_BLOCK = "exempt: a route leads into a block that its host has leased"
+OWN_BLOCK = "exempt: a path leads into a block that its host has leased"
 USED = "exempt: `range use` has overruled the prefix"
 UNHEARD = "exempt: the lease is older than the news"
 NAMED = "exempt: a request names a network in which its host cannot search"
@@ -132,7 +132,7 @@ class Truth(WorldListener):
             return LARGER
         if fact.kind == "router" and self._world.hosts[fact.host].settings.routes != "direct":
             return INDIRECT
-        if fact.kind == "router" and any(block.host == fact.host for block in self._blocks_over(fact.prefix)):
+        if any(block.host == fact.host for block in self._blocks_over(fact.prefix)):
             return OWN_BLOCK
         if fact.kind in BRIDGES and self._is_planned(fact.prefix):
             return OUR_BRIDGE
