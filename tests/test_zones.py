@@ -95,6 +95,14 @@ def test_the_nearest_record_hides_the_others() -> None:
     assert found([WEB, SHOP], POD, WEB, SHOP) == [WEB, SHOP]
 
 
+def test_in_a_network_a_tenant_hides_others_only_from_itself() -> None:
+    of_no_tenant = STAGING._replace(tenant="")
+
+    assert found([HOST], STAGING, of_no_tenant, network="staging") == [STAGING, of_no_tenant]
+    assert found([of_no_tenant], STAGING, of_no_tenant) == [STAGING, of_no_tenant]
+    assert found([STAGING], STAGING, of_no_tenant) == [STAGING]
+
+
 def test_a_host_finds_a_network_only_by_its_name() -> None:
     assert found([HOST], STAGING, LIVE) == []
     assert found([HOST], STAGING, LIVE, POD, network="live") == [LIVE]

@@ -204,7 +204,10 @@ def is_nearest(asker: Collection[Zone], zone: Zone) -> bool:
 def _nearness(asker: Collection[Zone], zone: Zone) -> tuple[int, int]:
     labels = zone.labels
     others = labels.difference(*(own.labels for own in asker))
-    return len(labels) - len(others), -len(others)
+    shared = len(labels) - len(others)
+    if zone.network:  # a tenant may have only one of its pools, and a container's addresses must not hide each other
+        others -= {("tenant", zone.tenant)}
+    return shared, -len(others)
 
 
 def _finds[Value](zone: Zone, record: Named[Value], network: str) -> bool:
