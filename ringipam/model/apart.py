@@ -88,6 +88,3 @@ class Apart(NamedTuple):
     @property
     def needs_filter(self) -> bool:
         return bool(self.tenants or self.docker)
-
-    def docker_name(self, peer: str, address: int) -> str | None:
-        return name_at(self.docker[peer], address) if peer in self.docker else None
