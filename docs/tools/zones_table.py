@@ -32,7 +32,7 @@ TARGETS = {
     "another tenant": ACME._replace(tenant="globex"),
     "`staging`": STAGING,
     "another network": STAGING._replace(network="prod"),
-    "device, virtual address": Zone(Kind.OUTSIDE),
+    "machine, device, virtual address": Zone(Kind.OUTSIDE),
 }
 
 
