@@ -76,6 +76,8 @@ def traces(host: TunnelHost) -> list[str]:
     listings = "ip -o link", "ip -4 route", "ip -6 route", "iptables-save", "ip6tables-save", "nft list ruleset"
     lines = [line for listing in listings for line in host.run(listing).splitlines()]
     lines = [line for line in lines if line != f"table inet {INTERFACE} {{"]  # the table of the seal has the same name
+    if host.daemon and host.view("status")["routes"] == "direct":  # these backstops are not the tunnel's
+        lines = [line for line in lines if not line.startswith(tuple(f"unreachable {whole} " for whole in RANGES))]
     programs = [run("ps", "-o", "comm=", str(process), check=False) for process in processes(host.namespace)]
     return [
         *(
