@@ -680,8 +680,8 @@ class UsageDict(TypedDict):
 
 class UsedDict(TypedDict):
     prefix: str
-    was_excluded: bool
-    """If so, the exclusion returns while a host still has the option."""
+    was: Literal["excluded", "covered", "card", "router", "bridge", "subnet"] | None
+    """Why it was foreign. An exclusion returns while a host still has the option."""
     foreign: list[str]
     """The foreign prefixes that overlap it now."""
     changed: bool
@@ -840,6 +840,8 @@ class StatusDict(TypedDict):
     slow_commit_s: float
     """The longest commit of the last minute if it took 1 s or more, or 0."""
     foreign: list[ForeignDict]
+    used: list[str]
+    """The prefixes of `range use`."""
 
 
 class EventDict(TypedDict):

@@ -11,6 +11,7 @@ from ringipam.errors import NotReadyError
 from ringipam.model.address import Address, Cidr, Network, parse_prefix, parse_range, parse_span
 from ringipam.model.hostport import peer_endpoint
 from ringipam.model.plan import Plan, read_plan
+from ringipam.model.prefixes import Reason
 
 FORMING_MS = 15_000
 """How long a change waits for the first ring. Clients wait longer than that for any answer."""
@@ -166,7 +167,7 @@ class AddRange(Request[AddedReport], frozen=True):
 
 class UsedReport(Report):
     prefix: str
-    was_excluded: Annotated[bool, about("If so, the exclusion returns while a host still has the option.")]
+    was: Annotated[Reason | None, about("Why it was foreign. An exclusion returns while a host still has the option.")]
     foreign: Annotated[list[str], about("The foreign prefixes that overlap it now.")]
     changed: Annotated[bool, about("False if the request was a repetition.")]
 
@@ -180,7 +181,7 @@ class UsePrefix(Request[UsedReport], frozen=True):
     """
 
     prefix: Annotated[Cidr, Outer("As a CIDR, or one address.", parse_prefix, str, also=Network)]
-    undo: Annotated[bool, Outer("Let the reports of the hosts count again.")] = False
+    undo: Annotated[bool, Outer("Let the reports of the hosts count again. A lifted exclusion stays lifted.")] = False
 
 
 class ResolvedReport(Report):

@@ -383,7 +383,7 @@ class AsyncMethods:
         foreign, also those inside it. It raises OutOfRangeError if the prefix lies in no range.
 
         :param prefix: As a CIDR, or one address.
-        :param undo: Let the reports of the hosts count again."""
+        :param undo: Let the reports of the hosts count again. A lifted exclusion stays lifted."""
 
     async def why(self, address: str | Address) -> results.ExplanationDict:
         """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`."""
@@ -970,7 +970,7 @@ class BlockingMethods:
         foreign, also those inside it. It raises OutOfRangeError if the prefix lies in no range.
 
         :param prefix: As a CIDR, or one address.
-        :param undo: Let the reports of the hosts count again."""
+        :param undo: Let the reports of the hosts count again. A lifted exclusion stays lifted."""
 
     def why(self, address: str | Address) -> results.ExplanationDict:
         """Return who has an address, who had it in the last 30 days, and its pool, as in `ringipam why --json`."""

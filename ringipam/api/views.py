@@ -87,6 +87,7 @@ class StatusReport(Report):
     warnings: list[str]
     slow_commit_s: Annotated[float, about("The longest commit of the last minute if it took 1 s or more, or 0.")] = 0.0
     foreign: list[ForeignReport] = field(default_factory=list)
+    used: Annotated[list[str], about("The prefixes of `range use`.")] = field(default_factory=list)
 
 
 @served("GET /v1/status", "status", "read", method=False)

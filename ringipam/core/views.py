@@ -141,6 +141,7 @@ class Views(Part):
             pending=self._allocator.describe_requests(),
             warnings=[text for part in self._parts for text in part.warnings()],
             foreign=self._prefixes.show(),
+            used=self._prefixes.show_used(),
         )
 
     def _devices(self) -> int:

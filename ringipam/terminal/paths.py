@@ -22,7 +22,7 @@ from ringipam.model.hostport import parse_endpoint
 from ringipam.model.names import titles
 from ringipam.model.paths import BLOCKED, FOREIGN_ADDRESSES, NO_PART
 from ringipam.model.peers import GONE, peer_id
-from ringipam.results import PeerDict, RouteDict, TunnelHostDict
+from ringipam.results import PeerDict, RouteDict, StatusDict, TunnelHostDict
 from ringipam.terminal.progress import waits_for
 
 WAIT_S = 6.0
@@ -63,6 +63,8 @@ def check_paths(daemon: Client, source: int) -> list[Path]:
     status = daemon.status()
     if status["routes"] != "direct":
         return [Path(host, "not tested", f"this host runs with --routes {status['routes']}") for host in peers]
+    if problems := ranges_without_routes(status, source):
+        return [Path(host, "not tested", problems[0]) for host in peers]
     waits_for("test packets between addresses of the cluster")
     end_s = time.monotonic() + WAIT_S
     found = dict[str, Path]()
@@ -72,6 +74,16 @@ def check_paths(daemon: Client, source: int) -> list[Path]:
         if not peers or time.monotonic() > end_s:
             return _past_the_firewall(daemon, found.values())
         time.sleep(AGAIN_S)
+
+
+def ranges_without_routes(status: StatusDict, address: int | None = None) -> list[str]:
+    """Say which whole ranges this host leaves without routes, and why. With `address`, only its range counts."""
+    ranges = {shown["range"] for shown in status["ranges"]}
+    return [
+        f"the range {shown['prefix']} gets no routes, as it is {shown['why']}: see `ringipam range use`"
+        for shown in status.get("foreign", ())
+        if shown["prefix"] in ranges and (address is None or address in parse_cidr(shown["prefix"]).range)
+    ]
 
 
 def _past_the_firewall(daemon: Client, paths: Iterable[Path]) -> list[Path]:

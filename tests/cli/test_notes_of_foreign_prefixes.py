@@ -101,9 +101,18 @@ def test_status_lists_each_prefix_once_until_range_use_overrules_it(simulate: Si
     h1 = office(simulate).hosts[0]
     assert f"foreign  {SHARED}: the network of h2 (eth1), h3 (eth1)\n" in h1.succeeds("status").out
 
-    assert h1.succeeds("range", "use", SHARED, "--yes").out.startswith(f"{SHARED} is issued and routed")
+    assert h1.succeeds("range", "use", SHARED, "--yes").out.startswith(f"{SHARED} counts as ours")
 
-    assert SHARED not in h1.succeeds("status").out
+    shown = h1.succeeds("status").out
+    assert f"foreign  {SHARED}" not in shown
+    assert f"used     {SHARED}: ours" in shown
+
+
+def test_range_use_says_when_a_mistyped_prefix_is_not_foreign_or_not_in_use(simulate: Simulate) -> None:
+    h1, half = office(simulate).hosts[0], SHARED.partition("/")[0] + "/31"
+
+    assert f"not in effect for {half}" in h1.succeeds("range", "use", half, "--undo").out
+    assert f"no host reports exactly {half}" in h1.succeeds("range", "use", half, "--yes").err
 
 
 def test_range_use_says_that_an_exclusion_returns_with_its_option(simulate: Simulate) -> None:

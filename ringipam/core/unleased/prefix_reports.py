@@ -121,18 +121,18 @@ class PrefixReports(Part):
             raise OutOfRangeError(f"{prefix} does not lie inside {self.ranges}")
         if prefix in self._excluded and not verb.undo:
             raise RequestError(f"this host has --exclude {prefix}: first remove that option on all hosts")
-        wanted = {USED.name(prefix): "" if verb.undo else "1"}
+        is_in_use = "" if verb.undo else "1"
+        wanted = {USED.name(prefix): is_in_use}
         if not verb.undo:
             wanted[EXCLUDED.name(prefix)] = ""
-        if not verb.undo and prefix in self.ranges.later:
-            wanted[ROUTED.name(prefix)] = "1"
+        if prefix in self.ranges.later:  # after an undo, a host with containers there starts the routes again
+            wanted[ROUTED.name(prefix)] = is_in_use
         changes = {name: text for name, text in wanted.items() if text != self.shared.contents.get(name, "")}
         self.shared.change(changes)
         self._update()
         still = [report for report in self.pools.foreign.reports if report.prefix.range.intersect(prefix.range)]
-        was_excluded = any(report.reason == "excluded" for report in reports)
-        answer = UsedReport(str(prefix), was_excluded, list(map(str, by_prefix(still))), bool(changes))
-        self.effects.reply(request, answer)
+        was = reports[0].reason if reports else None
+        self.effects.reply(request, UsedReport(str(prefix), was, list(map(str, by_prefix(still))), bool(changes)))
 
     # ── reading and writing ──────────────────────────────────────────────────────────────────────
 
@@ -225,6 +225,9 @@ class PrefixReports(Part):
             )
             for prefix, reports in by_prefix(self.pools.foreign.reports).items()
         ]
+
+    def show_used(self) -> list[str]:
+        return sorted(self.shared.of(USED))
 
     @override
     def warnings(self) -> Iterator[str]:

@@ -538,10 +538,6 @@ class _Decision:
                 if self._is_ours(cidr.range) and not self._is_unmanaged(cidr):
                     text = f"ringipam issues addresses of {cidr}, and does not learn which ones {issuer} issues"
                     notes.append(Remark("", f"{text}: stop {issuer}, or exclude its addresses in a pool"))
-        are_moved = any(entry.claimed_on for entry in self._found.entries)  # a list does not say which were devices
-        if kinds[STATIC] and (self._found.wants_pools or are_moved):
-            text = f"static addresses keep {self._cluster.host} from leaving"
-            notes.append(Remark("", f"{text}. In a pool with `managed = false` they belong to no host"))
         if kinds["machine"] and self._changes.pools:
             notes.append(Remark("", 'new pools serve no DHCP. For that, make them managed, with announce = ["dhcp"]'))
 

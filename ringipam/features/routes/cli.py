@@ -52,7 +52,7 @@ from ringipam.terminal.output import (
     print_table,
     warn,
 )
-from ringipam.terminal.paths import other_hosts
+from ringipam.terminal.paths import other_hosts, ranges_without_routes
 
 TUNNELS = (
     "`on` first tests whether all hosts shake hands with each other, and changes nothing if they do not. They need the"
@@ -103,7 +103,8 @@ def _routes(options: Namespace) -> None:
         print_json({**found, "tests": [test._asdict() for test in tests]})
         return
     rows = [(route["prefix"], route["host"], _way(route)) for route in found["routes"]]
-    print_rows(("PREFIX", "HOST", "ROUTE"), rows, "no routes: no other host has addresses")
+    causes = [] if rows else ranges_without_routes(daemon.status())
+    print_rows(("PREFIX", "HOST", "ROUTE"), rows, "; ".join(causes) or "no routes: no other host has addresses")
     for problem in found.get("problems", ()):
         print(f"warning: {problem}")
     if not options.no_test and (tests := _tests(daemon, found)):

@@ -147,7 +147,7 @@ def test_range_use_brings_the_routes_back_also_on_the_host_that_has_the_network(
     assert [way(world, host, CONTAINER_AT + 1) for host in world.hosts] == ["h1", "h1", "h1"]
 
 
-def test_a_claim_starts_no_routes_in_an_added_range_but_range_use_does() -> None:
+def test_a_claim_starts_no_routes_in_an_added_range_but_range_use_does_until_it_is_undone() -> None:
     world, added = ring(), parse_cidr("10.10.10.0/24")
     answer(world, "h1", AddRange(added, 10_000))
     answer(world, "h1", ClaimAddress("printer", added.start + 20, 24, 10_000))
@@ -158,6 +158,11 @@ def test_a_claim_starts_no_routes_in_an_added_range_but_range_use_does() -> None
     settle(world)
 
     assert way(world, "h2", added.start + 20) == "h1"
+
+    answer(world, "h1", UsePrefix(added, undo=True))
+    settle(world)
+
+    assert way(world, "h2", added.start + 20) == ""
 
 
 def test_every_holder_from_before_the_news_keeps_its_route() -> None:

@@ -308,7 +308,6 @@ def test_a_listed_claim_is_left_to_its_host_as_it_would_end_with_another(tmp_pat
     left = [f"{address} is in use on h2: import the file there" for address in ("10.34.0.1", "10.35.0.2")]
     assert [one.text for one in changes.problems] == left
     assert [(one.kind, one.claim.id) for one in changes.steps] == [("static", "db"), ("device", "printer")]
-    assert "static addresses keep h1 from leaving" in changes.notes[-1].text
 
 
 def test_a_block_of_docker_is_imported_over_its_own_devices_and_listed_if_a_lease_lies_in_it(

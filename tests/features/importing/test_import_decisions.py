@@ -39,12 +39,6 @@ def decided(file: Path, text: str, *leases: Lease, **pools: dict) -> Changes:
     return decide(read(str(file), None, choices), look_at(daemon, []), choices)
 
 
-def test_a_move_says_that_static_addresses_end_with_a_host_of_the_same_name_too(tmp_path: Path) -> None:
-    changes = decided(tmp_path / "file", "id,address,prefix_len,class,host,labels\nprinter,10.35.0.1,24,static,h1,")
-
-    assert "static addresses keep h1 from leaving" in changes.notes[-1].text
-
-
 def test_a_machine_is_not_there_already_if_other_hardware_has_its_lease(tmp_path: Path) -> None:
     address, subnet, labels = ip_address("10.32.0.1"), ip_network("10.32.0.0/12"), {"mac": "02:00:5e:10:00:01"}
     lease = Lease("1", "machine:m1", address, 12, subnet, "machine", "h1", datetime.now(UTC), labels)
