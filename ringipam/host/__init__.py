@@ -66,10 +66,6 @@ class PodNetwork(NamedTuple):
 BeforePod = Callable[[PodNetwork], Awaitable[None]]
 
 
-async def prepare_nothing(network: PodNetwork) -> None:
-    pass
-
-
 def _reach_without_guests(address: int) -> str:
     return "hosts"
 
@@ -109,8 +105,8 @@ class Host:
         self.on_routing: list[Callable[[], None]] = []
         """Called after each change of `routing`."""
         self.dns: Resolver | None = None
-        self.before_pod: BeforePod = prepare_nothing
-        """Called before each ADD of CNI. Raises NotReadyError."""
+        self.before_pod: BeforePod | None = None
+        """Called before each ADD of CNI, on a host with routes. Raises NotReadyError."""
         self.reach_of: Callable[[int], str] = _reach_without_guests
         """Returns the `reach` of the guest at an address, or `hosts` if no guest of this host has it."""
         self.tunnel_mtu: Callable[[], Awaitable[int | None]] | None = None

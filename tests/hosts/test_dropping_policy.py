@@ -47,11 +47,12 @@ def connects(namespace: str, address: str, port: int) -> bool:
 
 
 class Site:
-    """A host with a daemon. The switch is the outside, and has routes to the containers."""
+    """A host with a daemon, which is a router. The switch is the outside, and has routes to the containers."""
 
     def __init__(self, lab: Lab, closing: ExitStack) -> None:
         self.host, self.outside, self._closing = lab.hosts[0], lab.switch, closing
         self.shell = partial(run, *self.host.inside, "sh", "-ec")
+        self.shell("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1")
         self.shell(f"ip address add {HOST[1]}/64 dev br0 nodad")
         script = f"ip address add {OUTSIDE[0]}/24 dev br0; ip address add {OUTSIDE[1]}/64 dev br0 nodad"
         script += "".join(f"; ip route add {one} via {hop}" for one, hop in zip(RANGES, HOST, strict=True))

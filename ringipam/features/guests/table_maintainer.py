@@ -124,7 +124,7 @@ class TableMaintainer:
 
     async def before_pod(self, network: PodNetwork) -> None:
         """Return once a main plugin may switch forwarding on. Raises NotReadyError, and OSError in a shortage."""
-        if self._host.config.routes == "off" or not self._forwarding.lacks(network) or shutil.which("nft") is None:
+        if not self._forwarding.lacks(network) or shutil.which("nft") is None:
             return
         if not await self._prepare(network) and switched_off(network.families):
             raise NotReadyError("; ".join(self._problems.values()))

@@ -9,7 +9,7 @@ import trio
 
 from ringipam.api.leases import Allocate, ClaimAddress
 from ringipam.errors import NoSpaceError, NotReadyError, OutOfRangeError, RequestTimeoutError, RingIpamError
-from ringipam.host import BeforePod, PodNetwork, Resolver, prepare_nothing
+from ringipam.host import BeforePod, PodNetwork, Resolver
 from ringipam.kernel.routes import may_change_routes
 from ringipam.kernel.shortage import SHORTAGES, refusal
 from ringipam.model.address import Cidr, address_text, to_address
@@ -77,7 +77,7 @@ class Plugin:
         search_on: SearchOn = search_nowhere,
         resolver: Resolver | None = None,
         uplinks: Uplinks | None = None,
-        before_pod: BeforePod = prepare_nothing,
+        before_pod: BeforePod | None = None,
     ) -> None:
         self._before_pod = before_pod
         self._uplinks = uplinks
@@ -160,9 +160,7 @@ class Plugin:
         args = read_args(call.args)
         sets = await self._sets(network, ipam)
         requested = read_requested(network, args, sets)
-        if self._uplinks is not None:
-            self._uplinks.check_forwarding(sets, network.version)
-        await self._before_pod(_pod_network(network, ipam, sets))
+        await self._prepare_forwarding(network, ipam, sets)
         if parent := _parent(network):
             parents = frozenset((source.subnet, parent) for ranges in sets for source in ranges)
             await self._search_on(f"cni/{network.name}", parents)
@@ -201,6 +199,12 @@ class Plugin:
                 if (restored := await self._leases.held(call, network.name)) == held:
                     raise
             return await attach(restored)
+
+    async def _prepare_forwarding(self, network: NetworkConfig, ipam: Ipam, sets: Sequence[RangeSet]) -> None:
+        if self._uplinks is not None:
+            self._uplinks.check_forwarding(sets, network.version)
+        if self._before_pod is not None:
+            await self._before_pod(_pod_network(network, ipam, sets))
 
     async def _issue(
         self, network: NetworkConfig, sets: Sequence[RangeSet], requests: Sequence[Allocate | ClaimAddress]

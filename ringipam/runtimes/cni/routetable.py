@@ -51,7 +51,7 @@ def network_of(call: Call) -> NetworkConfig:
 
 
 class RouteTable:
-    def __init__(self, attachments: Attachments, before_pod: BeforePod) -> None:
+    def __init__(self, attachments: Attachments, before_pod: BeforePod | None) -> None:
         self._before_pod = before_pod
         self._leases = attachments
 
@@ -74,7 +74,8 @@ class RouteTable:
         self, call: Call, network: NetworkConfig, args: Mapping[str, str], subnet: Cidr, named: int | None
     ) -> bytes:
         link = _link(args)
-        await self._before_pod(PodNetwork(by_routes=[subnet]))
+        if self._before_pod is not None:
+            await self._before_pod(PodNetwork(by_routes=[subnet]))
         source = AddressRange(subnet, _span(args, subnet, named), None, host_is_gateway=False)
         labels = {VIA: "cni", SET: "0", CALL: secrets.token_hex(8)} | (
             {BOOT: self._leases.boot} if self._leases.boot else {}

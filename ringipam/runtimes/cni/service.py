@@ -8,7 +8,7 @@ from http import HTTPStatus
 import trio
 
 from ringipam.errors import RingIpamError
-from ringipam.host import BeforePod, Resolver, prepare_nothing
+from ringipam.host import BeforePod, Resolver
 from ringipam.log import get_logger
 from ringipam.model.config import Config
 from ringipam.node.file_changes import FileChanges
@@ -84,7 +84,7 @@ async def open_cni(
     wait_after_reboot: Callable[[], Awaitable[None]] | None = None,
     files: FileChanges | None = None,
     uplinks: Uplinks | None = None,
-    before_pod: BeforePod = prepare_nothing,
+    before_pod: BeforePod | None = None,
 ) -> AsyncIterator[tuple[Route, ...]]:
     """Yield the routes. Until the block ends, carry out tombstones and release leases of containers that are gone.
 
