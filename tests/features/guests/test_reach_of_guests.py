@@ -297,7 +297,7 @@ def test_an_offline_guest_of_a_lone_host_sends_nothing_by_the_default_route(betw
     unused = "10.32.77.77"
     host.sh("ip route add default via 192.168.77.2")
     shell(machine, f"ip address add {unused} dev lo")
-    host.launch()
+    host.launch("--routes", "export")  # with direct routes, no packet for the range takes the default route
     _, offline = host.start_guest("offline", reach="network")
     peer, online = host.start_guest("online")
 
