@@ -197,3 +197,17 @@ def test_the_empty_record_stays_in_its_project_if_that_ends_first() -> None:
     answer(site.world, "h2", NameContainers({}))
 
     assert site.seen(pod).addresses("db") == {blog}
+
+
+def test_a_host_finds_the_containers_of_a_network_only_with_its_name() -> None:
+    site = Site(PLAN | TENANTS)
+    container = site.start("h2", "db", "acme-shared", "api.shop")
+    site.world.run_for(AGREED_MS)
+    host = site.lookups.seen_from(parse_address("127.0.0.1"), is_host=True)
+
+    assert [host.addresses(name) for name in ("db", "db.shared", "api.shop.shared")] == [
+        set(),
+        {container},
+        {container},
+    ]
+    assert (host.name(container), host.has_below("shared")) == ("api.shop.shared", True)
