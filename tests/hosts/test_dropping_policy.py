@@ -167,6 +167,8 @@ def test_a_network_of_podman_create_has_a_way_out_and_no_way_in(site: Site, kind
     site.shell(f"ip link add podman1 up type bridge; ip address add {subnet}.1/24 dev podman1")
     with ExitStack() as stack:
         stack.callback(site.shell, "ip link del podman1")
+        site.shell(f"ip route add default via {OUTSIDE[0]}")  # otherwise br0 looks like a bridge of containers
+        stack.callback(site.shell, "ip route del default")
         container = site.host.start_container(f"{subnet}.2/24", bridge="podman1")
         run(*entering(container), "ip", "route", "add", "default", "via", f"{subnet}.1")
         stack.enter_context(listen(container, UNPUBLISHED))
