@@ -78,7 +78,7 @@ class Site:
         self.networks = 0
         self.create_ms()
         near, far = (self.connect(place, "n0") for place in (0, 1))
-        until("the guests reach each other", partial(_reaches, near[0], far[1]), WAIT_S)
+        until("the guests reach each other", partial(reaches, near[0], far[1]), WAIT_S)
         self.first, self.later = (self._flow(near, far, port) for port in (FIRST_PORT, LATER_PORT))
         packet_us(*self.later)
         packet_us(*reversed(self.later))
@@ -94,8 +94,8 @@ class Site:
         return namespace, str(lease.address)
 
     def _flow(self, near: tuple[str, str], far: tuple[str, str], port: int) -> tuple[socket.socket, socket.socket]:
-        sender = inside(near[0], partial(_connected, near[1], far[1], port))
-        receiver = inside(far[0], partial(_connected, far[1], near[1], port))
+        sender = inside(near[0], partial(connected, near[1], far[1], port))
+        receiver = inside(far[0], partial(connected, far[1], near[1], port))
         return self._stack.enter_context(sender), self._stack.enter_context(receiver)
 
     def grow_to(self, networks: int) -> None:
@@ -137,11 +137,11 @@ def _filters(kernel: Netlink, subnet: str) -> bool:
     return False
 
 
-def _reaches(namespace: str, address: str) -> bool:
+def reaches(namespace: str, address: str) -> bool:
     return " 1 received" in run("ip", "netns", "exec", namespace, "ping", "-c1", "-w1", address, check=False)
 
 
-def _connected(own: str, other: str, port: int) -> socket.socket:
+def connected(own: str, other: str, port: int) -> socket.socket:
     found = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     found.settimeout(30)
     found.bind((own, port))
