@@ -41,6 +41,7 @@ LAN = "192.168.77.0/24"
 ROUTER = "192.168.77.254"
 OUTSIDE = "198.51.100.1"
 """An address behind the router, which has no route to containers."""
+RELEASE_07 = "fcde7811"
 BASE = ("python3", "passwd", "systemd", "dbus", "procps")
 LACKING = [name for name in ("mmdebstrap", "systemd-nspawn", "musl-gcc", "busybox") if not shutil.which(name)]
 MARKS = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
@@ -197,6 +198,13 @@ def _plug_in(switch: str, port: str, namespace: str) -> None:
 def build_package(directory: Path) -> Path:
     """Build the Debian package of this source tree."""
     return Path(tools.run(sys.executable, "-m", "packages", "deb", "--out", directory).strip())
+
+
+def build_last_release(directory: Path) -> Path:
+    """Build the Debian package of release 0.7. That needs the history of the repository."""
+    tools.run("git", "archive", "--output", directory / "source.tar", RELEASE_07)
+    tools.run("tar", "--extract", "--file", directory / "source.tar", "--directory", directory)
+    return Path(subprocess.check_output([sys.executable, "-m", "packages", "deb"], cwd=directory, text=True).strip())
 
 
 @contextmanager

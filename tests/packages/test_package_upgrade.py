@@ -4,20 +4,17 @@ The package of 0.7 is built from its commit, so these tests need the history of 
 """
 
 import json
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from daemons import until
-from debians import MARKS, Debian, System, build_package, clean_hosts
+from debians import MARKS, Debian, System, build_last_release, build_package, clean_hosts
 
 from benchmarks.upgrade import upgrade
-from packages.tools import VERSION, run
+from packages.tools import VERSION
 
 pytestmark = [pytest.mark.beyond_ci, *MARKS, pytest.mark.feature("setup")]
-RELEASE_07 = "fcde7811"
 PASSWORD = "Büro im Süden, zweiter Stock\n"
 PASSWORD_FILE = "/etc/ringipam/password"
 Packages = tuple[Path, Path]
@@ -26,11 +23,7 @@ Packages = tuple[Path, Path]
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory: pytest.TempPathFactory) -> Packages:
     """The package of 0.7, and today's."""
-    source = tmp_path_factory.mktemp("release")
-    run("git", "archive", "--output", source / "source.tar", RELEASE_07)
-    run("tar", "--extract", "--file", source / "source.tar", "--directory", source)
-    older = subprocess.check_output([sys.executable, "-m", "packages", "deb"], cwd=source, text=True)
-    return Path(older.strip()), build_package(tmp_path_factory.mktemp("today"))
+    return build_last_release(tmp_path_factory.mktemp("release")), build_package(tmp_path_factory.mktemp("today"))
 
 
 @pytest.fixture(params=["bookworm", "trixie"])
