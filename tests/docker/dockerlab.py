@@ -121,6 +121,9 @@ class Host:
         """Additional options of the ringipam daemon."""
         self.program: tuple[str, ...] = RINGIPAM
         """The command `ringipam`, of today or of an earlier release."""
+        self.credentials: tuple[str, ...] = ("--insecure",)
+        self.prelude = QUICK
+        """Python code that runs before the daemon."""
         self._first: subprocess.Popen[bytes] | None = None
         self._pid = 0
         self._docker: subprocess.Popen[bytes] | None = None
@@ -156,6 +159,10 @@ class Host:
         for link in ("dk0", "dk1", "dk2"):
             with contextlib.suppress(OSError), inside(self.namespace, Netlink) as netlink:
                 delete_link(netlink, link)
+
+    def path(self, path: str) -> Path:
+        """Return where this machine sees a file of the host."""
+        return Path(f"/proc/{self._pid}/root{path}")
 
     def _enter(self, *command: str, processes: bool) -> list[str]:
         return ["nsenter", "-t", str(self._pid), "-m", "-n", *(["-p"] if processes else []), "--", *command]
@@ -271,7 +278,8 @@ class Host:
         If `plugin` is None, start it with the usual `--socket` instead, as the main daemon of the host.
         """
         peers = [f"192.168.78.{host.number}" for host in self.lab.hosts if host is not self]
-        where = ("--listen", f"192.168.78.{self.number}:6783", "--insecure") if peers else ("--listen", "127.0.0.1:0")
+        among_peers = "--listen", f"192.168.78.{self.number}:6783", *self.credentials
+        where = among_peers if peers else ("--listen", "127.0.0.1:0")
         plugin_options = () if plugin is None else ("--docker-plugin", plugin)
         self._usual = plugin is None
         socket_path = Path(USUAL) if self._usual else self.socket
@@ -290,7 +298,7 @@ class Host:
             processes=False,
         )
         with (self.directory / f"{name}.log").open("ab") as log:
-            return warm.start(warm.with_prelude(command, QUICK + more), stdout=log, stderr=log)
+            return warm.start(warm.with_prelude(command, self.prelude + more), stdout=log, stderr=log)
 
     def other_ringipam(self, *options: str) -> subprocess.Popen[bytes]:
         """Start a second daemon on this host. The caller ends it."""

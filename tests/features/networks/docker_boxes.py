@@ -15,7 +15,7 @@ from daemons import answer, until
 from dockerlab import IMAGE, CommandError, DockerLab, Host, missing, run, speak
 from lab import RINGIPAM
 
-__all__ = ["CommandError", "Host", "speak"]
+__all__ = ["IMAGE", "CommandError", "DockerLab", "Host", "run", "speak"]
 
 LACKING = missing() or ", ".join(name for name in ("dig", "iptables", "nft", "ping") if not shutil.which(name))
 MARKS = [pytest.mark.feature("routes", "dns"), pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]

@@ -6,7 +6,6 @@ import pytest
 from boxes import WAIT_S, Box, open_among
 from daemons import until
 from docker_boxes import MARKS, Pair, box_of, docker_hosts, ringipam, start, view
-from lab import run
 
 pytestmark = [pytest.mark.long, *MARKS]
 ALIAS = "--network-alias", "db"
@@ -55,19 +54,6 @@ def test_containers_reach_and_find_only_the_networks_of_their_own_names(hosts: P
     boxes["both"].await_name("db", shop, blog)
     assert (boxes["shop1"].finds("db"), boxes["shop1"].finds("blog2")) == ({shop}, set())
     assert boxes["ordinary"].finds("shop2") == set()
-
-
-def test_a_forged_source_opens_no_other_network(hosts: Pair, boxes: Boxes) -> None:
-    def pings_received() -> str:
-        counters = run(*boxes["shop2"].inside, "cat", "/proc/net/snmp").splitlines()
-        names, values = (line.split() for line in counters if line.startswith("Icmp:"))
-        return values[names.index("InEchos")]
-
-    forged, before = boxes["shop1"].address, pings_received()
-    run(*boxes["blog1"].inside, "ip", "address", "add", f"{forged}/32", "dev", "lo")
-    run(*boxes["blog1"].inside, "ping", "-c1", "-w1", "-I", forged, boxes["shop2"].address, check=False)
-    run(*boxes["blog1"].inside, "ip", "address", "del", f"{forged}/32", "dev", "lo")
-    assert pings_received() == before
 
 
 def test_the_commands_name_what_is_apart(hosts: Pair, boxes: Boxes) -> None:

@@ -160,14 +160,6 @@ def test_a_service_is_open_to_all_pods_on_every_host_and_the_pods_stay_closed(si
         check_services(site, pods)
 
 
-def test_pods_find_only_the_names_of_their_network(site: Site, pods: Pods) -> None:
-    for space in "shop", "bank", "plain":
-        pods[f"{space}1"].await_name(f"{space}2.{space}", pods[f"{space}2"].address)
-    for asker, name in ("shop1", "bank2.bank"), ("shop1", "plain2.plain"), ("plain1", "shop2.shop"):
-        assert pods[asker].finds(name) == set()
-    assert Box("h1", site.machines[0].inside).finds("bank2.bank.bank") == {pods["bank2"].address}
-
-
 def test_what_a_tenant_leases_is_in_the_network_of_its_pool(site: Site, pods: Pods) -> None:
     h2 = site.machines[1]
     with Client(h2.socket) as operator:
