@@ -156,7 +156,7 @@ class Solo(Answering):
         hello = Hello(PROTOCOL_MIN, PROTOCOL_MAX, peer, ranges, said, address, incarnation, observer, 1)
         effects = self.step(Received(link, hello))
         if not has_documents:  # a newcomer would wait for them
-            self.peer.shared.has_joined = False
+            self.peer.shared.is_unread = False
         return effects
 
     def unlink(self, peer: str) -> list[Effect]:

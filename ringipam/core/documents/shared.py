@@ -123,8 +123,8 @@ class SharedDocuments:
         """The documents that have several versions."""
         self.compared = False
         """Whether the documents were compared with another member's since the start."""
-        self.has_joined = False
-        """Whether this host has joined its ring since the start, and so began without documents."""
+        self.is_unread = False
+        """Whether this host has just joined its ring, and is about to get the documents (members/gossip.py)."""
         self.on_news: list[Callable[[list[DocumentVersion]], None]] = []
         """Each is called with the new versions, after they were stored."""
         self.on_rivals: list[Callable[[str], None]] = []
@@ -139,11 +139,6 @@ class SharedDocuments:
         """How many documents are of the kinds in `MANY`."""
         for name, versions in sorted(stored.documents.items()):
             self._keep(name, versions)
-
-    @property
-    def is_unread(self) -> bool:
-        """Whether this host has just joined, and is about to get the documents. A host that is cut off goes on."""
-        return self.has_joined and not self.compared and bool(self._members.in_reach())
 
     def of[T](self, kind: Kind[T]) -> View[T]:
         return View(self, kind, self._kind(kind.prefix))

@@ -489,7 +489,7 @@ class Election(Part):
     def adopt(self, cluster: str, ranges: tuple[Cidr, ...], source: str) -> None:
         """Join the ring of a linked peer. Its tokens arrive by anti-entropy."""
         self.possession.enter_ring(cluster, ranges, ())
-        self.shared.has_joined = True
+        self.shared.is_unread = True
         self.effects.log("info", f"joining the ring {cluster} of {source}")
         self._finish()
 

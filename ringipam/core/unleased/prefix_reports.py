@@ -87,7 +87,7 @@ class PrefixReports(Part):
             self._update()
 
     def _present_frame(self) -> object:
-        return self.ranges.all, self.members.departures, self.shared.compared, self.history.unconfirmed
+        return self.ranges.all, self.members.departures, self.shared.is_unread, self.history.unconfirmed
 
     def note_subnet(self, subnet: Cidr) -> None:
         """A runtime has named a subnet, so its containers look for all addresses there on their own bridge."""

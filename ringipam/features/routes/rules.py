@@ -52,6 +52,7 @@ def route_inputs(peer: Peer) -> object:
         state.unleased.reports.needs_changes,
         shared.changes(FOLLOWED),
         shared.compared,
+        shared.is_unread,
         foreign,
         bool(foreign) and shared.changes((TOLD.prefix,)),
         state.unleased.own,

@@ -12,6 +12,7 @@ from ringipam.api.host import LookAround, NoteSubnet
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress, Leased, Release
 from ringipam.api.views import ShowStatus
 from ringipam.core.leases.finding.sources import SourceChooser
+from ringipam.core.members.gossip import READING_MS
 from ringipam.core.unleased.own_prefixes import LINGER_S, REMEMBERED_S, Memory
 from ringipam.core.unleased.prefixes import Foreign, read_words, table_of
 from ringipam.core.wire.claims import Claim, Segment
@@ -224,20 +225,16 @@ def test_range_use_overrules_one_prefix_until_it_is_undone() -> None:
     refusal(world, "h1", UsePrefix(parse_cidr("10.9.0.0/24")), OutOfRangeError, "does not lie inside")
 
 
-@pytest.mark.parametrize("is_cut_off", [False, True])
-def test_a_newcomer_waits_for_the_documents_only_while_it_can_get_them(is_cut_off: bool) -> None:
+def test_a_newcomer_waits_for_the_documents_but_not_for_long() -> None:
     solo, member = Solo(init="observer"), "b.00000000bbbb"
     solo.link(member, "cluster", has_documents=True)
     solo.receive(member, Grant(0, (Segment(*RANGE.range, Claim(0, 2, ME, member)),), ()))
-    if is_cut_off:
-        solo.unlink(member)
-    else:
-        solo.hear(member)
 
     request = solo.ask(Allocate("c1", None, 60_000))
-    solo.wait(30_000)
 
-    assert isinstance(solo.answers.get(request), Leased) == is_cut_off
+    assert request not in solo.answers
+    solo.wait(READING_MS)
+    assert isinstance(solo.answers[request], Leased)
 
 
 def test_a_host_of_the_release_before_passes_the_reports_on() -> None:
