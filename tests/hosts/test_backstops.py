@@ -90,25 +90,33 @@ def add_way_out(host: Host) -> None:
     run(*host.inside, "sh", "-ec", script)
 
 
+def has_backstop(host: Host) -> bool:
+    return f"metric {BACKSTOP}" in run(*host.inside, "ip", "route")
+
+
 def leaves(host: Host, address: str) -> bool:
     return "dev out" in run(*host.inside, "ip", "route", "get", address, check=False)
 
 
 @pytest.mark.long
-def test_a_lone_host_keeps_the_ranges_off_the_default_route_but_not_off_a_route_of_its_operator(tmp_path: Path) -> None:
-    with Lab(tmp_path, 1, *RANGES) as lab:
-        (host,) = lab.hosts
+def test_a_peer_brings_backstops_which_leave_a_route_of_the_operator_alone(tmp_path: Path) -> None:
+    with Lab(tmp_path, 2, *RANGES) as lab:
+        host, other = lab.hosts
         add_way_out(host)
-        host.launch("--exclude", "10.33.0.0/24")
+        host.launch("--exclude", "10.33.0.0/24", "--init", "alone")
         host.cli("prime")
+        host.cli("routes", "--no-test")
+        assert leaves(host, "10.40.0.9")
+
+        other.launch("--routes", "off", "--init", "observer", *lab.peers_of(other))
 
         until("the ranges end here", lambda: not leaves(host, "10.40.0.9") and not leaves(host, "fd32::9"))
         until("the excluded prefix is left alone", lambda: leaves(host, "10.33.0.9"))
 
         run(*host.inside, "ip", "route", "add", "10.0.0.0/8", "via", ROUTER, "proto", "bird")
-        until("the operator's route counts", lambda: leaves(host, "10.40.0.9"))
+        until("the operator's route counts", lambda: not has_backstop(host))
         run(*host.inside, "ip", "route", "delete", "10.0.0.0/8")
-        until("the backstop returns", lambda: not leaves(host, "10.40.0.9"))
+        until("the backstop returns", lambda: has_backstop(host))
 
 
 @pytest.mark.long
@@ -124,7 +132,7 @@ def test_packets_for_a_host_without_a_route_end_here_also_if_the_daemon_does_not
             return run(*host.inside, "ip", "route", "get", address, check=False)
 
         until("there is a route", lambda: f"via {other.address}" in way(routed))
-        until("there is a backstop", lambda: f"metric {BACKSTOP}" in run(*host.inside, "ip", "route"))
+        until("there is a backstop", lambda: has_backstop(host))
         assert not leaves(host, unrouted)
         with stopped(host.daemon):
             run(*host.inside, "ip", "link", "set", "br0", "down")

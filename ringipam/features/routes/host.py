@@ -239,7 +239,7 @@ class RouteMaintainer:
         self._plan = plan
         self._entries.replan(plan.find_next_hop, plan.bridges)
         if self.mode == "direct":
-            self._table.cover(observers.backstops())
+            self._table.cover(observers.backstops() if plan.has_other_machines else frozenset())
         self._open_firewalls()
         self._publish(plan.routing)
 
