@@ -42,7 +42,8 @@ ROUTER = "192.168.77.254"
 OUTSIDE = "198.51.100.1"
 """An address behind the router, which has no route to containers."""
 RELEASE_07 = "fcde7811"
-BASE = ("python3", "passwd", "systemd", "dbus", "procps")
+BASE = ("python3", "passwd", "systemd", "dbus", "procps", "ca-certificates")
+"""The package recommends the certificates, and a host cannot fetch them."""
 LACKING = [name for name in ("mmdebstrap", "systemd-nspawn", "musl-gcc", "busybox") if not shutil.which(name)]
 MARKS = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(bool(LACKING), reason=f"needs {LACKING}")]
 """For the `pytestmark` of a file that uses these hosts."""
