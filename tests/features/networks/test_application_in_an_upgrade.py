@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 from threading import Event
 
@@ -28,7 +29,8 @@ pytestmark = [
 ]
 WAIT_S = 180
 PAUSE_S = 0.02
-PORT, FIRST_OWN_PORT = 7007, 10_000
+PORT = 7007
+OWN_PORTS = range(10_000, 32_000)
 SO_RCVBUFFORCE = 33
 SETUP = "--yes --dns --read-docker-api --docker-bridge"
 COMPOSE = """
@@ -99,6 +101,7 @@ class Traffic:
         self._ways += [(server, proxy, proxy.addresses[f"site_{server.name}"]) for server in servers]
         self._receivers = [stack.enter_context(container.udp(PORT)) for container in (proxy, *servers)]
         self._on_their_way: set[str] = set()
+        self._ports = cycle(OWN_PORTS)
         self.rounds = 0
 
     def run(self, stop: Event) -> None:
@@ -107,7 +110,7 @@ class Traffic:
             for source, target, address in self._ways:
                 text = f"{source.name} → {target.name} at {time.strftime('%X')}, number {self.rounds}"
                 self._on_their_way.add(text)
-                with source.udp(FIRST_OWN_PORT + self.rounds % 20_000) as sender:
+                with source.udp(next(self._ports)) as sender:
                     sender.sendto(text.encode(), (address, PORT))
 
     def lost(self) -> list[str]:
