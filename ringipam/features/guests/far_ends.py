@@ -43,6 +43,15 @@ class FarEnds:
         return dict(found)
 
 
+def not_leased(peer: Peer, addresses: Iterable[int]) -> set[int]:
+    """Leave out the addresses that have a holder on this host again. A late sweep would end its connections."""
+
+    def is_leased(address: int) -> bool:
+        return any(lease.span.size == 1 for lease in peer.state.holders.leases_within(address, address + 1))
+
+    return {address for address in addresses if not is_leased(address)}
+
+
 def _hosts(peer: Peer, routing: Routing) -> dict[int, set[str]]:
     hosts: dict[int, set[str]] = defaultdict(set)
     words = told(peer.state, KIND)

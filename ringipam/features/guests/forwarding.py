@@ -31,6 +31,8 @@ class Note(Struct, frozen=True):
     """By family."""
     pod_bridges: frozenset[str] = frozenset()
     by_routes: frozenset[Cidr] = frozenset()
+    for_pods: frozenset[int] = frozenset()
+    """The families whose forwarding a pod has switched on, and not a guest."""
 
 
 class Forwarding:
@@ -49,10 +51,12 @@ class Forwarding:
             return True
         return bool(self.note.cards) and self._with(network) != self.note
 
-    def add(self, network: PodNetwork) -> None:
+    def add(self, network: PodNetwork, is_pod: bool) -> None:
         """Call this before the network is wired. Blocks, and raises OSError."""
-        cards = self.note.cards | {family: _idle_cards(family) for family in switched_off(network.families)}
-        note = replace(self._with(network), boot=boot_id(), cards=cards)
+        families = switched_off(network.families)
+        cards = self.note.cards | {family: _idle_cards(family) for family in families}
+        for_pods = self.note.for_pods.union(families) if is_pod else self.note.for_pods.difference(families)
+        note = replace(self._with(network), boot=boot_id(), cards=cards, for_pods=for_pods)
         if note != self.note:
             replace_file(self._file, json.encode(note))
             self.note = note

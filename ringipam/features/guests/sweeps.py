@@ -9,6 +9,7 @@ import os
 import time
 from collections.abc import Collection, Coroutine, Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import trio
@@ -17,7 +18,7 @@ from ringipam.api.leases import Allocate, AllocateAll, AllocateBlock, ClaimAddre
 from ringipam.api.request import Answer, Verb
 from ringipam.core.peer import Peer
 from ringipam.errors import RingIpamError
-from ringipam.features.guests.far_ends import FarEnds
+from ringipam.features.guests.far_ends import FarEnds, not_leased
 from ringipam.features.guests.rules import NextSweeps, SweepElsewhere, WantedSweeps
 from ringipam.features.guests.unswept import Unswept
 from ringipam.features.guests.wired import until_wired
@@ -100,13 +101,15 @@ class Sweeper:
         needed: set[int] = set()
         for leased in answers:
             lease = leased.lease
-            if may_run and (_is_of_runtime(lease) or self._mapped.get(lease.at) in (lease.id, UNKNOWN)):
+            last_holder = self._mapped.get(lease.at)
+            if may_run and (_is_of_runtime(lease) or last_holder in (lease.id, UNKNOWN)):
                 self._mapped.pop(lease.at, None)  # the ports may be the holder's own
-            if may_run and _is_of_runtime(lease):  # a container has kept its address after a release
+            is_same = last_holder == lease.id != str(lease.address)  # all holders without an id have that one
+            if may_run and (_is_of_runtime(lease) or is_same):  # a container has kept its address after a release
                 self._unswept.spare(lease.at)
                 self._untracked.discard(lease.at)
             else:
-                is_new_pod = _is_of_runtime(lease) or (leased.new and not may_run and self._is_pod(lease))
+                is_new_pod = leased.new and not may_run and self._is_pod(lease)
                 needed |= self._unswept.needed_for(lease.span, is_wired=is_new_pod)
         if needed:
             await self._wait_for(needed)
@@ -249,8 +252,8 @@ class Sweeper:
 
         def by_member(peer: Peer) -> dict[str, set[int]]:
             found = self._far_ends.members(peer, routing, swept, connections)
-            if untracked:
-                found = {member: untracked.union(found.get(member, ())) for member in peer.state.members.others()}
+            if free := not_leased(peer, untracked):
+                found = {member: free.union(found.get(member, ())) for member in peer.state.members.others()}
             return found
 
         if (connections or untracked) and (addresses := self._node.read(by_member)):
@@ -262,10 +265,11 @@ class Sweeper:
         while True:
             with suppress(RingIpamError):  # the disk fails, or the core begins anew
                 wanted = await answer_to(self._node, NextSweeps(done))
-                addresses = {address for question in wanted.questions.values() for address in question.addresses}
+                asked = {address for question in wanted.questions.values() for address in question.addresses}
+                addresses = self._node.read(partial(not_leased, addresses=asked))
                 done = WantedSweeps()
                 with suppress(OSError):  # the asker tries again
-                    if self._has_right:
+                    if addresses and self._has_right:
                         await in_worker(conntrack.delete_connections_of, addresses, abandon_on_cancel=True)
                     done = wanted
             await trio.sleep(PAUSE_S)

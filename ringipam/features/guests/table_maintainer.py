@@ -13,7 +13,7 @@ from ringipam.core.plan.apart import DOCKER_NETWORKS
 from ringipam.core.plan.zones import CurrentZones
 from ringipam.core.ring.intervals import difference, merged
 from ringipam.errors import NotReadyError
-from ringipam.features.guests.forwarding import Forwarding, switched_off
+from ringipam.features.guests.forwarding import Forwarding
 from ringipam.features.guests.table import TablePlan
 from ringipam.host import Host, PodNetwork, Routing
 from ringipam.host.addresses import addresses_of_hosts, version_of_hosts
@@ -83,6 +83,7 @@ class Observer:
                 cards=note.cards,
                 pod_bridges=note.pod_bridges,
                 by_routes=note.by_routes,
+                exported=note.for_pods if host.config.routes == "export" else (),
                 has_guests=self.has_guests,
                 is_alone=not peer.state.members.others(),
             )
@@ -119,31 +120,33 @@ class TableMaintainer:
     async def ensure(self, families: Collection[int]) -> None:
         """Return once the table is ready for a guest with addresses of these families. Raises NotReadyError."""
         self._observer.has_guests = True
-        if not await self._prepare(PodNetwork(families)):
+        if not await self._prepare(PodNetwork(families), is_pod=False):
             raise NotReadyError("; ".join(self._problems.values()))
 
     async def before_pod(self, network: PodNetwork) -> None:
-        """Return once a main plugin may switch forwarding on. Raises NotReadyError, and OSError in a shortage."""
-        if not self._forwarding.lacks(network) or shutil.which("nft") is None:
-            return
-        if not await self._prepare(network) and switched_off(network.families):
-            raise NotReadyError("; ".join(self._problems.values()))
+        """Return once a main plugin may switch forwarding on. Raises OSError in a shortage.
 
-    async def _prepare(self, network: PodNetwork) -> bool:
+        A pod also starts without the table. Then `status` warns, and `keep` tries again.
+        """
+        if self._forwarding.lacks(network) and shutil.which("nft") is not None:
+            await self._prepare(network, is_pod=True)
+            self.is_wanted.set()
+
+    async def _prepare(self, network: PodNetwork, *, is_pod: bool) -> bool:
         """Returns whether the table is ready."""
-        is_ready = await self._note_forwarding(network)
+        is_ready = await self._note_forwarding(network, is_pod)
         if is_ready and (self._written is None or self._written != self._observer.plan()):
             is_ready = await self._apply()
         if is_ready:
             self.is_wanted.set()
         return is_ready
 
-    async def _note_forwarding(self, network: PodNetwork) -> bool:
+    async def _note_forwarding(self, network: PodNetwork, is_pod: bool) -> bool:
         """The caller switches forwarding on after the answer."""
         with self._problems.reporting("forwarding"):
             if self._forwarding.lacks(network):
                 async with self._writing:
-                    await in_worker(self._forwarding.add, network)
+                    await in_worker(self._forwarding.add, network, is_pod)
             return True
         return False
 

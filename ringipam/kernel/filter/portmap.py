@@ -1,7 +1,7 @@
 """The rules by which CNI's plugin `portmap` leads ports to addresses. They stay if a pod ends without a DEL.
 
 In iptables, `CNI-HOSTPORT-DNAT` calls one chain for each pod. Newer plugins can use a table of nftables instead. The
-functions block, and raise OSError. They run no program on a host where `portmap` has never published a port.
+functions block, and raise OSError. They read only the chains of `portmap`, as kube-proxy can have very many.
 """
 
 import errno
@@ -17,15 +17,17 @@ from ringipam.kernel.filter.nftables import CHAIN_NAME, GET_CHAIN, NAME, NETLINK
 from ringipam.kernel.filter.read import CHAIN
 from ringipam.kernel.filter.text import PROTOCOLS
 from ringipam.kernel.netlink import Netlink, attribute, ignoring
-from ringipam.kernel.programs import output_of
+from ringipam.kernel.programs import how_it_ended, output_of, run
 from ringipam.model.address import parse_address
 
 CALLER = "CNI-HOSTPORT-DNAT"
+NO_CHAIN = 1
+"""The status with which iptables ends."""
 TABLE = "cni_hostport"
 HEADS = {4: bytes((2, 0, 0, 0)), 6: bytes((10, 0, 0, 0))}
 LEGACY_TABLES = {4: Path("/proc/thread-self/net/ip_tables_names"), 6: Path("/proc/thread-self/net/ip6_tables_names")}
 TARGET = r"(?:\[(?P<six>[\da-f:]+)\]|(?P<four>[\d.]+)):\d"
-IN_IPTABLES = re.compile(rf"^-A (?P<chain>CNI-DN-\w+) .*--to-destination {TARGET}", re.MULTILINE)
+IN_IPTABLES = re.compile(rf"--to-destination {TARGET}")
 IN_NFTABLES = re.compile(rf"\bdnat (?:ip6? )?to {TARGET}.*# handle (?P<handle>\d+)$", re.MULTILINE)
 
 
@@ -57,12 +59,20 @@ def _in_iptables(family: int) -> Iterator[Mapping]:
     program = PROGRAMS[family]
     if not (_has_chain(family, "nat", CALLER) or _has_legacy_nat(family)) or shutil.which(program) is None:
         return
-    listing = output_of(program, WAIT, "-t", "nat", "-S")
-    calls = re.findall(rf"^-A ({CALLER} .* -j (\S+))$", listing, re.MULTILINE)
-    for chain, address in {found["chain"]: _target(found) for found in IN_IPTABLES.finditer(listing)}.items():
-        deletions = [f"-D {call}" for call, called in calls if called == chain]
-        script = "\n".join(("*nat", *deletions, f"-F {chain}", f"-X {chain}", "COMMIT\n"))
-        yield Mapping(address, (f"{program}-restore", WAIT, "--noflush"), script)
+    calls = re.findall(rf"^-A ({CALLER} .*-j (CNI-DN-\w+))$", _rules_of(program, CALLER), re.MULTILINE)
+    for chain in dict.fromkeys(called for _, called in calls):
+        if found := IN_IPTABLES.search(_rules_of(program, chain)):
+            deletions = [f"-D {call}" for call, called in calls if called == chain]
+            script = "\n".join(("*nat", *deletions, f"-F {chain}", f"-X {chain}", "COMMIT\n"))
+            yield Mapping(_target(found), (f"{program}-restore", WAIT, "--noflush"), script)
+
+
+def _rules_of(program: str, chain: str) -> str:
+    """Return "" if the chain is missing. A DEL can remove that of a pod at any time."""
+    ended = run((program, WAIT, "-t", "nat", "-S", chain))
+    if ended.status not in (0, NO_CHAIN):
+        raise OSError(f"{program}: {' '.join(ended.errors.split()) or how_it_ended(ended.status)}")
+    return ended.output
 
 
 def _in_nftables(family: int) -> Iterator[Mapping]:

@@ -292,6 +292,43 @@ def test_the_first_pod_makes_its_host_no_router_and_meets_no_rule_for_guests(bet
     assert "from_guests" not in host.sh("nft list ruleset")
 
 
+@pytest.mark.needs("iptables", "cni:ptp", "cni:bridge", "cni:portmap")
+@pytest.mark.parametrize("network", ["routed", "bridge"])
+def test_with_exported_routes_a_machine_reaches_the_first_pod_and_nothing_behind_its_host(between, network):
+    host, machine, private = between
+    address, remote = "10.32.0.9", "10.32.200.9"
+    host.sh(f"ip route add {remote} via 172.20.0.2")
+    shell(host.containers[0], f"ip address add {remote} dev eth0")
+    host.launch("--routes", "export")
+    host.client.prime()
+
+    pod = Pods(host, address, "--network", network).add()
+
+    with serving(pod):
+        until("the machine reaches the pod", lambda: reached(machine, {address}))
+        until("the host reaches the remote container", lambda: reached(host.namespace, {remote}))
+        assert reached(machine, {remote, *private}) == set()
+
+
+@pytest.mark.needs("iptables", "cni:ptp", "cni:portmap")
+def test_the_first_pod_starts_where_nft_fails_and_the_table_follows_once_it_works(between, tmp_path, monkeypatch):
+    host, _, _ = between
+    broken = tmp_path / "programs" / "nft"
+    broken.parent.mkdir()
+    broken.write_text("#!/bin/sh\necho unusable >&2\nexit 1\n")
+    broken.chmod(0o755)
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", str(broken.parent), prepend=":")
+        host.launch()
+    host.client.prime()
+
+    Pods(host, "10.32.0.9").add()
+
+    assert "rules for the guests of this host: nft: unusable" in warnings(host)
+    broken.unlink()
+    until("the table is there", lambda: "no_router" in host.sh("nft list ruleset"))
+
+
 def test_an_offline_guest_of_a_lone_host_sends_nothing_by_the_default_route(between):
     host, machine, _ = between
     unused = "10.32.77.77"

@@ -206,6 +206,22 @@ def test_a_running_pod_keeps_its_port_if_its_released_address_is_claimed_for_it_
     assert f"{ONLY}:5000" in host.sh("iptables -t nat -S")
 
 
+@pytest.mark.needs("iptables", "cni:ptp", "cni:portmap")
+def test_a_running_pod_keeps_its_port_if_its_lease_is_asked_for_again_after_a_restart(lab):
+    host = lab.hosts[0]
+    lab.ranges = RANGES[:1]
+    host.launch()
+    host.client.prime()
+    pod = Pods(host, ONLY).add(8080)
+    host.stop()
+    host.launch()
+    host.start_guest("alice")  # it waits for the scan
+
+    assert str(host.client.allocate(pod).address) == ONLY
+
+    assert f"{ONLY}:5000" in host.sh("iptables -t nat -S")
+
+
 def test_in_nftables_only_the_ports_of_the_named_addresses_go(lab):
     host = lab.hosts[0]
     for family, gone, kept in ("ip", "10.32.0.1", "10.32.0.11"), ("ip6", "[fd00:32::1]", "[fd00:32::11]"):
@@ -217,6 +233,33 @@ def test_in_nftables_only_the_ports_of_the_named_addresses_go(lab):
 
     assert set(map(address_text, left)) == {"10.32.0.11", "fd00:32::11"}
     assert inside(host.namespace, lambda: portmap.mapped_addresses((4, 6))) == left
+
+
+@pytest.mark.needs("iptables-nft", "iptables-legacy")
+@pytest.mark.parametrize("program", ["iptables-nft", "iptables-legacy"])
+def test_in_iptables_only_the_chains_of_portmap_are_read(lab, monkeypatch, program):
+    host = lab.hosts[0]
+    nat = f"{program} -t nat"
+    listed = []
+
+    def noting(command, run=portmap.run):
+        listed.append(command[-1])
+        return run(command)
+
+    monkeypatch.setattr(portmap, "run", noting)
+    monkeypatch.setattr(portmap, "PROGRAMS", {4: program})
+    host.sh(f"{nat} -N KUBE-SERVICES; {nat} -A KUBE-SERVICES -p udp -j DNAT --to-destination 10.32.0.1:53")
+    assert inside(host.namespace, lambda: portmap.mapped_addresses([4])) == set()
+    host.sh(f"{nat} -N {portmap.CALLER}")
+    for chain, address in ("CNI-DN-a", "10.32.0.1"), ("CNI-DN-b", "10.32.0.11"):
+        host.sh(f"{nat} -N {chain}; {nat} -A {portmap.CALLER} -p udp -j {chain}")
+        host.sh(f"{nat} -A {chain} -p udp -j DNAT --to-destination {address}:53")
+
+    left = inside(host.namespace, lambda: portmap.unmap([4], {parse_address("10.32.0.1")}))
+
+    assert left == {parse_address("10.32.0.11")}
+    assert "CNI-DN-a" not in host.sh(f"{nat} -S")
+    assert set(listed) == {portmap.CALLER, "CNI-DN-a", "CNI-DN-b"}
 
 
 def wire_by_hand(host, address):

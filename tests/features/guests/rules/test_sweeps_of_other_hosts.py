@@ -5,7 +5,7 @@ from support.verbs import answer, restart, submit
 from support.worlds import allocate, with_old_host, world_of
 
 from ringipam.core.documents.told import Tell
-from ringipam.features.guests.far_ends import FarEnds
+from ringipam.features.guests.far_ends import FarEnds, not_leased
 from ringipam.features.guests.messages import SweepWanted
 from ringipam.features.guests.rules import OWED, REPEAT_MS, TRIES, NextSweeps, SweepElsewhere, WantedSweeps
 from ringipam.features.guests.wired import leads_to_containers
@@ -52,6 +52,14 @@ def test_only_the_hosts_at_the_far_ends_of_connections_are_to_sweep() -> None:
     found = FarEnds().members(world.hosts["h1"].peer, Routing(), {gone, other}, connections)
 
     assert found == {peer_of(world, "h2"): {gone}, peer_of(world, "h3"): {other}}
+
+
+def test_a_late_sweep_spares_only_the_addresses_that_this_host_leases() -> None:
+    world = world_of(2, checked=False)
+    own = allocate(world, "h1", ["own"])[0].at
+    remote = allocate(world, "h2", ["remote"])[0].at
+
+    assert not_leased(world.hosts["h1"].peer, {own, own + 1, remote}) == {own + 1, remote}
 
 
 def test_a_lost_question_is_repeated_and_a_later_release_gets_its_own() -> None:
