@@ -3,7 +3,8 @@
     a record ── it ends while another zone has its name ──▶ an empty record ── an hour ──▶ gone
 
 An empty record has a zone but no address. It hides what its record has hidden, so that a client of `db` does not
-connect to another `db` while its own restarts.
+connect to another `db` while its own restarts. A machine, a user or a group keeps its address through a restart, so it
+leaves no empty record.
 """
 
 from collections.abc import Callable, Sequence
@@ -76,7 +77,9 @@ class Candidates(Part):
         ended: dict[str, set[Candidate]] = {}
         for name, entry in removed:
             self._by_name.pop(name, None)
-            ended.setdefault(name, set()).add(self._emptied(entry))
+            emptied = self._emptied(entry)
+            if not emptied.is_lasting:
+                ended.setdefault(name, set()).add(emptied)
         for name, entry in added:
             self._by_name.pop(name, None)
             self._note_zone(entry)

@@ -173,6 +173,17 @@ def test_a_container_that_has_ended_hides_a_machine_for_a_while(monkeypatch: pyt
     assert site.seen(app).addresses("db") == {machine}
 
 
+def test_a_released_machine_gives_its_name_to_a_project_at_once() -> None:
+    site = Site({})
+    machine, pod = site.start("h1", "machine:db"), site.start("h1", "pod")
+    (container,) = site.docker("h2", "shop")
+    assert site.seen(pod).addresses("db") == {machine}
+
+    answer(site.world, "h1", Release("machine:db"))
+
+    assert site.seen(pod).addresses("db") == {container}
+
+
 def test_a_container_that_has_hidden_nothing_leaves_no_empty_record() -> None:
     site = Site(PLAN)
     app, container = site.start("h1", "app", "acme-shared"), site.start("h2", "db", "acme-shared")
