@@ -249,9 +249,16 @@ def test_a_host_without_peers_opens_docker_to_its_pods_only_when_told_and_to_no_
         assert site.fate(Packet("client", "bridged"), CLOSED_S) == DROPPED
 
         site.admit(devices=[], to_engines=True)
+        assert site.fate(Packet("client", "bridged"), CLOSED_S) == DROPPED, "the bridge is of no known engine"
+
+        site.admit(devices=[], to_engines=True, chosen_bridges=["dk0"])
         assert [site.fate(packet, OPEN_S) for packet in both_ways] == [PASSES, PASSES]
         strangers = Packet("outside", "bridged"), Packet("far", "bridged")
         assert [site.fate(packet, CLOSED_S) for packet in strangers] == [DROPPED, DROPPED]
+
+
+def test_only_a_bridge_with_a_chosen_name_changes_the_rules() -> None:
+    assert iptables.chosen_bridges(["br-0123456789ab", "dk0", "docker0", "podman1"]) == ["dk0"]
 
 
 @pytest.mark.parametrize("kind", ["iptables", "nftables"])
@@ -266,7 +273,7 @@ def test_an_internal_network_stays_closed_to_the_pods_of_its_host(site: Site, ki
         else:
             rule = 'iifname != "dk0" drop comment "INTERNAL NETWORK INGRESS"'
             nft(site.h1, f"insert rule {site.ip} docker-bridges to-bridge {rule}")
-        site.admit(devices=[], to_engines=True)
+        site.admit(devices=[], to_engines=True, chosen_bridges=["dk0"])
 
         assert site.fate(Packet("client", "near"), OPEN_S) == PASSES
         assert site.fate(Packet("client", "bridged"), CLOSED_S) == DROPPED

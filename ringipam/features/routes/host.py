@@ -35,6 +35,7 @@ from ringipam.features.routes.tunnel_paths import Paths
 from ringipam.host import Host, Routing
 from ringipam.host.strangers import RESOLV_CONF
 from ringipam.host.upkeep import Problems, running
+from ringipam.kernel.filter.iptables import chosen_bridges
 from ringipam.kernel.routes import NetworkChanges
 from ringipam.model.address import Cidr
 from ringipam.node.clock import next_round_s
@@ -249,7 +250,8 @@ class RouteMaintainer:
         if opening is None or to_engines is None:
             self.firewalls.want(None)
         else:
-            self.firewalls.want(opening._replace(to_engines=to_engines))
+            bridges = chosen_bridges(self._host.engines.bridges)
+            self.firewalls.want(opening._replace(to_engines=to_engines, chosen_bridges=bridges))
 
     async def _apply_to_tunnel(self) -> None:
         wanted = self._ring.found.tunnels

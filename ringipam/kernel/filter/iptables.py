@@ -22,6 +22,7 @@ import os
 import re
 import shutil
 from collections.abc import Iterable, Iterator, Sequence
+from fnmatch import fnmatchcase
 from functools import partial
 from ipaddress import ip_network
 from itertools import takewhile
@@ -287,17 +288,31 @@ def _accepting(name: str, table: str, wanted: Opening, separations: Iterable[str
     return chains
 
 
+def chosen_bridges(bridges: Iterable[str]) -> list[str]:
+    """Return those that the engines' default names do not cover. The others come and go without a change of rules."""
+    patterns = [device.replace("+", "*") for device in (*OF_DOCKER, OF_PODMAN)]
+    return [bridge for bridge in bridges if not any(fnmatchcase(bridge, pattern) for pattern in patterns)]
+
+
+def engine_ways(wanted: Opening) -> list[tuple[str, Sequence[str]]]:
+    """Return each interface of this host's containers, with those to which it gets a way."""
+    of_docker = *OF_DOCKER, *wanted.chosen_bridges
+    return [
+        *((device, (*of_docker, *CONNECTED)) for device in INSTALLED),
+        (OF_PODMAN, (*of_docker, *INSTALLED)),
+        *((bridge, CONNECTED) for bridge in OF_DOCKER),
+    ]
+
+
 def _with_engines(name: str, table: str, wanted: Opening) -> list[str]:
-    """Docker's bridges can have any name, so the ways to them name only the other end."""
+    """`raw` knows no outgoing interface, and leaves the decision to `filter`."""
     if not wanted.to_engines:
         return []
     cards = []
     ways = [f"-i {device}" for device in CONNECTED]
     if table == "filter":
         cards = [f"{card} -j RETURN" for card in _through("-o", wanted.cards)]
-        ways = [f"-i {device}" for device in INSTALLED]
-        ways.append(f"-i {OF_PODMAN} ! -o {OF_PODMAN}")
-        ways += [f"-i {bridge} -o {device}" for bridge in OF_DOCKER for device in CONNECTED]
+        ways = [f"-i {source} {way}" for source, targets in engine_ways(wanted) for way in _through("-o", targets)]
     return [*cards, *(f"-s {managed} {way} -j {name}-TO" for way in ways for managed in wanted.ranges)]
 
 

@@ -28,7 +28,7 @@ from typing import NamedTuple, override
 from ringipam.kernel.filter import firewalld
 from ringipam.kernel.filter.blocks import ANY_CONTAINER, Block, blocking
 from ringipam.kernel.filter.hooks import HOOKS
-from ringipam.kernel.filter.iptables import CONNECTED, INSTALLED, NEIGHBOURS, OF_DOCKER, OF_PODMAN, ROUTED
+from ringipam.kernel.filter.iptables import CONNECTED, NEIGHBOURS, ROUTED, engine_ways
 from ringipam.kernel.filter.opening import Opening
 from ringipam.kernel.filter.places import HARMLESS, Places, Ruleset
 from ringipam.kernel.filter.read import CHAIN, HAS_OWNER, HOOK, TABLE, UNREADABLE, Hook, Rule, from_nft, nft_firewall
@@ -45,8 +45,9 @@ GET_CHAIN, GET_GENERATION = 0xA04, 0xA10
 HEAD, INET = bytes(4), bytes((1, 0, 0, 0))
 """struct nfgenmsg, for all families and for `inet`."""
 GENERATION, NAME = 1, 1
-CHAIN_NAME = 3
 """An attribute of a generation, and one of a table."""
+CHAIN_NAME = 3
+"""An attribute of a chain."""
 BLANK_COUNTS = {8: b"", 6: b""}
 """Hides the two attributes of a chain that change without the chain: its counters (8), and its references (6)."""
 MARK = "ringipam-"
@@ -402,16 +403,15 @@ def _rules(table: Table, hook: str, wanted: Opening, internal: Sequence[str]) ->
 def _with_engines(hook: str, wanted: Opening, internal: Sequence[str]) -> list[list[Json]]:
     """Return the tests of the interfaces, for each way as in iptables.py."""
 
-    def test(key: str, device: str, operator: str = "==") -> Json:
-        return _match({"meta": {"key": key}}, _pattern(device), operator)
+    def test(key: str, device: str) -> Json:
+        return _match({"meta": {"key": key}}, _pattern(device))
 
     if not wanted.to_engines:
         return []
     if hook == "prerouting":
         return [[test("iifname", device)] for device in CONNECTED]
-    ways = [[test("iifname", device)] for device in INSTALLED]
-    ways.append([test("iifname", OF_PODMAN), test("oifname", OF_PODMAN, "!=")])
-    ways += [[test("iifname", bridge), test("oifname", device)] for bridge in OF_DOCKER for device in CONNECTED]
+    pairs = ((source, target) for source, targets in engine_ways(wanted) for target in targets)
+    ways = [[test("iifname", source), test("oifname", target)] for source, target in pairs]
     if closed := sorted({*wanted.cards, *internal}):
         neither = [_match({"meta": {"key": key}}, {"set": closed}, "!=") for key in ("iifname", "oifname")]
         return [[*way, *neither] for way in ways]

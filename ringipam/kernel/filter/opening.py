@@ -32,6 +32,8 @@ class Opening(NamedTuple):
     """Whether the plan has networks. Routed containers of this host then reach each other without `devices`, too."""
     to_engines: bool = False
     """Whether the containers of Docker and Podman meet each other, and the pods and guests, on this host too."""
+    chosen_bridges: Sequence[str] = ()
+    """The engines' bridges whose names a user has chosen."""
 
     @property
     def is_needed(self) -> bool:
