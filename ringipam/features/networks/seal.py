@@ -32,11 +32,14 @@ class Seal(NamedTuple):
         return f"{TTL[family]} >= {BEHIND_ROUTERS if self.has_routers else SEALED}"
 
     def chains(self, vouched: Iterable[str]) -> str:
-        """`vouched` are the rules for the first packets that this host forwards."""
+        """`vouched` are the rules for what this host forwards.
+
+        Only replies skip them: a receiver that has forgotten a connection takes its next packet for the first.
+        """
         text = Chain.SEAL.text(self.sealing_all())
         forwarded = list(self._capping())
         if rules := list(vouched):
-            forwarded += "ct state established,related accept", *rules
+            forwarded += "ct direction reply accept", *rules
         return text + Chain.SEAL_FORWARDED.text(forwarded) if forwarded else text
 
     def sealing_all(self, match: str = "") -> Iterator[str]:

@@ -69,9 +69,10 @@ class Trust:
         self._is_first = False
         until_s = {peer: min(end_s, now_s + GRACE_S) for peer, end_s in before.items() if peer in filtering}
         until_s.update((peer, inf) for peer, is_sealing in filtering.items() if not is_sealing)
-        if self.former.trusts_projects:
-            until_s.update(dict.fromkeys(unheard, inf))
+        silent = unheard if self.former.trusts_projects else ()
+        if self.former.is_upgraded or self.former.trusted:  # else the trust was for a host without a filter
+            until_s.update(dict.fromkeys(silent, inf))
         if not unheard:
             self.former = Former()
         self._until_s = {peer: end_s for peer, end_s in until_s.items() if end_s > now_s}
-        return set(self._until_s)
+        return {*self._until_s, *silent}

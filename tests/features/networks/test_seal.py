@@ -13,6 +13,7 @@ from ringipam.features.networks.apart_filter import OwnNetworks, ProjectFilter
 from ringipam.features.networks.filter import Filter
 from ringipam.features.networks.metrics import dropped_packets
 from ringipam.features.networks.table import ZonesTable
+from ringipam.kernel.conntrack import delete_connections
 from ringipam.kernel.filter.table import OwnTable
 from ringipam.kernel.namespaces import add_namespace, inside, remove_namespace
 from ringipam.model.address import parse_address, parse_cidr
@@ -68,6 +69,7 @@ class Site:
         for place in "blog", "ordinary":
             self.connect("sender", place, place)
         self.connect("sender", "vpn", "vpn", kind="macvlan")
+        self.shell("receiver", f"ip route add {subnets('blog')[0]} via {addresses('lan')[0]}")
         for host in "receiver", "sender":
             self.shell(host, "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1")
         inside(self.names["sender"], partial(OwnTable(6783, "others").keep, MASQUERADING))
@@ -91,6 +93,11 @@ class Site:
         table = ZonesTable(base, projects=(projects or ProjectFilter(base)).rules())
         inside(self.names[host], partial(OwnTable(6783).keep, table.content()))
 
+    def udp(self, place: str, family: int = socket.AF_INET) -> socket.socket:
+        found = inside(self.names[place], partial(socket.socket, family, socket.SOCK_DGRAM))
+        found.settimeout(30)
+        return found
+
     def reached(self, place: str, ttl: int = 255) -> set[str]:
         """Return the targets that get a packet in both families. None may get it in only one."""
         four, six = (self._reached(place, index, ttl) for index in (0, 1))
@@ -104,9 +111,7 @@ class Site:
         with ExitStack() as stack:
 
             def opened(where: str) -> socket.socket:
-                found = inside(self.names[where], partial(socket.socket, family, socket.SOCK_DGRAM))
-                found.settimeout(30)
-                return stack.enter_context(found)
+                return stack.enter_context(self.udp(where, family))
 
             listeners = {target: opened(target) for target in TARGETS}
             for target, listener in listeners.items():
@@ -157,6 +162,32 @@ def test_a_vpn_and_a_container_in_two_projects_reach_a_project_that_their_host_k
     assert site.reached("ordinary") == {"plain"}
 
 
+def test_the_clients_behind_an_exit_are_sealed_unless_they_are_ordinary_containers(site: Site) -> None:
+    site.write("sender", UNAWARE, ProjectFilter(UNAWARE, PROJECTS, exits=["ordinary", "lan"]))
+    assert site.reached("ordinary", ttl=64) == {"shop", "plain"}
+
+    own = OwnNetworks(nameless=list(told("ordinary")))
+    site.write("sender", UNAWARE, ProjectFilter(UNAWARE, PROJECTS, own, exits=["ordinary"]))
+    assert site.reached("ordinary", ttl=64) == {"plain"}
+
+
+@pytest.mark.parametrize("place", ["vpn", "blog"])
+def test_an_answered_stream_keeps_its_seal_for_a_receiver_that_has_forgotten_it(site: Site, place: str) -> None:
+    proxy = frozenset(map(parse_address, addresses("blog") + addresses("shop", 9)))
+    site.write("sender", UNAWARE, ProjectFilter(UNAWARE, PROJECTS, OwnNetworks(told("shop", "blog"), together=[proxy])))
+    with ExitStack() as stack:
+        client, server = (stack.enter_context(site.udp(where)) for where in (place, "shop"))
+        server.bind((addresses("shop")[0], 0))
+        client.sendto(b"first", server.getsockname())
+        server.sendto(*server.recvfrom(64))
+        assert client.recv(64) == b"first"
+
+        assert inside(site.names["receiver"], partial(delete_connections, 4, lambda *_: True))
+        client.sendto(b"later", server.getsockname())
+
+        assert server.recv(64) == b"later"
+
+
 def test_behind_routers_a_lower_seal_counts_but_no_forwarded_packet_has_it(site: Site) -> None:
     receiver = RECEIVER._replace(has_routers=True)
     site.write("receiver", receiver, ProjectFilter(receiver, PROJECTS))
@@ -191,11 +222,12 @@ def test_a_local_container_of_another_project_cannot_seal(site: Site) -> None:
 
 def test_a_local_address_beyond_the_ranges_gets_into_a_project_only_by_an_exit(site: Site) -> None:
     base = UNAWARE._replace(ranges=[subnet.range for subnet in told("shop", "plain")])
+    own = OwnNetworks(told("shop"))
 
-    site.write("receiver", base, ProjectFilter(base, PROJECTS, exits=()))
+    site.write("receiver", base, ProjectFilter(base, PROJECTS, own))
     assert site.reached("staging") == {"staging", "plain"}
 
-    site.write("receiver", base, ProjectFilter(base, PROJECTS, exits=["staging"]))
+    site.write("receiver", base, ProjectFilter(base, PROJECTS, own, exits=["staging"]))
     assert site.reached("staging") == {*TARGETS}
 
 

@@ -7,7 +7,9 @@ from support.verbs import answer, refusal
 
 from ringipam.api.cluster import Apply
 from ringipam.api.leases import Allocate, AllocateBlock, ClaimAddress
+from ringipam.core.settings import name_of
 from ringipam.errors import OutOfRangeError
+from ringipam.features.networks.requests import FindFilter
 from ringipam.model.address import parse_address, parse_cidr
 from ringipam.model.plan import read_plan
 
@@ -64,3 +66,10 @@ def test_it_gives_blocks_to_docker_and_podman_outside_the_tenants():
 )
 def test_it_serves_a_tenant_that_it_need_not_keep_apart(plan, routes):
     assert leased(answer(with_plan(plan, routes), "h1", WEB)).at in parse_cidr("10.32.1.0/24").range
+
+
+def test_the_filters_of_other_hosts_learn_that_it_cannot_seal():
+    found = answer(with_plan(TWO), "h2", FindFilter())
+
+    assert list(map(name_of, found.unfiltered)) == ["h1"]
+    assert "h1" not in {name_of(host.peer) for host in found.hosts}

@@ -2,7 +2,7 @@
 
 from math import inf
 
-from ringipam.features.networks.trust import GRACE_S, Former, Trust, seals
+from ringipam.features.networks.trust import GRACE_S, UNSEALED_PROJECTS, Former, Trust, seals
 from ringipam.model.address import parse_address
 
 OF_RELEASE_BEFORE = 'chain networks {\nip saddr { 192.168.77.1, 192.168.77.2 } accept comment "hosts"\n}'
@@ -39,3 +39,10 @@ def test_after_a_restart_a_silent_host_still_needs_its_seal() -> None:
     assert trust.former == Former(set(), {parse_address("192.168.77.2")})
     trust.unsealing({"silent": True}, (), 1)
     assert trust.former == Former()
+
+
+def test_the_trust_in_a_host_without_a_filter_outlasts_a_restart_but_gives_no_other_host_a_grace() -> None:
+    trust = Trust(Former.read(f'accept comment "{UNSEALED_PROJECTS}"\n{OF_THIS_RELEASE}'))
+
+    assert trust.unsealing({}, ["bare", "sealing"], 0) == {"bare", "sealing"}
+    assert trust.unsealing({"sealing": True}, ["bare"], 1) == {"bare"}
