@@ -6,11 +6,13 @@ free space; ranges change owner by claims.
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 
+from ringipam.core.documents.kinds import EXCLUDED
 from ringipam.core.durable import Membered, Stored
 from ringipam.core.rng import Rng
 from ringipam.core.wire.claims import NOBODY, Claim
-from ringipam.core.wire.gossip import CompareMembers
+from ringipam.core.wire.gossip import CompareMembers, DocumentVersion
 from ringipam.core.wire.members import Standing
 from ringipam.model.address import ALL_ADDRESSES, parse_cidr
 from sim.assembly import World
@@ -42,11 +44,14 @@ def mesh(seed: int, hosts: int, tokens: int, *, whole_lists: bool = True, links:
     claims = [Claim(0, 1, owner, owner) for owner in owners]
     owned = {start: claims[number % hosts] for number, start in enumerate(shares)}
     ring = {ALL_ADDRESSES.start: NOBODY, **owned, extent.end: NOBODY}
+    exclusion = DocumentVersion(EXCLUDED.name(whole), 1, owners[0], "1")
     for name, host in world.hosts.items():
+        host.settings = replace(host.settings, routes="direct")  # nobody asks for routes, so no owner yields the range
         listed = {members[other][0]: Membered(members[other][1], Standing.MEMBER) for other in known[name]}
         host.disk.durable = Stored(
             meta={"cluster": CLUSTER}, ranges={whole.start: whole.prefix_len}, tokens=dict(ring), members=listed
         )
+        host.disk.durable.documents[exclusion.name] = (exclusion,)
         host.start()
     return world
 

@@ -109,6 +109,7 @@ PLANTED_BY_HAND = {
     *("FencedIssuesNothing", "LostMemoryIsNoticed", "DoubtfulIsListed"),
     *("PromisesAreKept", "EpochsAndStandingsGoOn"),
     *("LastingLeasesLast", "PoolsAreRespected", "OnlyDeletedIsForgotten"),
+    *("ClaimsAreCopiedFirst", "EnginesKeepTheirBlocks", "LeaversKeepClaims"),
 }
 """No mutant is for these checkers. The bugs that they must catch are in test_checkers.py."""
 

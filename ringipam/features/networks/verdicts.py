@@ -54,8 +54,11 @@ class Verdicts:
         if source.is_foreign and not may_reach(MASQUERADED, target):
             yield "a host masquerades the source, as for an ordinary network of Docker or Podman"
         if source.is_closed_guest and target.kind is Kind.HOST:
-            yield 'it calls a service of the host: a guest needs reach="hosts" for that'
-        if not source.is_of_engine and not may_reach(source.of_closed_guest(), target):
+            yield 'it calls another host, or a service of its own host: a guest needs reach="hosts" for that'
+        if source.kind is Kind.OUTSIDE and target.kind is Kind.INSIDE and not target.is_of_engine:
+            yield 'the target is a guest without reach="hosts", which the outside reaches only at published ports'
+        is_closed_to_guests = target.kind is Kind.HOST or not may_reach(source.of_closed_guest(), target)
+        if source.kind is Kind.INSIDE and not source.is_of_engine and is_closed_to_guests:
             hosts = {lease.host for lease in leases if not lease.via} - {self._state.settings.name}
             for host in sorted(hosts):
                 yield f'the source is a guest without reach="hosts", which only {host} knows: ask there'

@@ -72,3 +72,10 @@ def test_the_text_names_both_zones_and_the_setting_that_opens_them(why):
 
 def test_two_families_are_refused(why):
     assert "of one family" in why(ACME, "fd00::1", status=1)
+
+
+def test_an_allowed_path_says_that_nobody_has_the_target_and_that_a_guest_would_refuse_the_outside(why):
+    shown = why("198.51.100.1", PLAIN)
+
+    assert "unless   the target is a guest" in shown
+    assert f"has a lease of {PLAIN}" in shown
