@@ -73,7 +73,7 @@ MUTANTS = (
                 "run[0].claim.version + 1",
             ),
         ),
-        shown=Shown(61, faults="none"),
+        shown=Shown(64, faults="none"),
         standard=False,
     ),
     Mutant(
