@@ -16,6 +16,7 @@ from ringipam.api.views import Why
 from ringipam.core import keys
 from ringipam.errors import NoSpaceError, RequestTimeoutError
 from ringipam.model.address import Range, address_text, parse_cidr
+from ringipam.model.lease import CONTAINER
 from sim.assembly import World
 
 pytestmark = pytest.mark.long
@@ -35,7 +36,7 @@ def test_a_rest_goes_on_when_a_third_host_reports_the_address_and_releases_it(re
     [lease] = allocate(world, "h3", ["first"])
     remove_while_running(world, "h3")
     world.run_for(35_000)
-    leased(answer(world, "h2", ClaimAddress("second", lease.at, 27, 10_000)))
+    leased(answer(world, "h2", ClaimAddress("second", lease.at, 27, 10_000, class_=CONTAINER)))
     remove_while_running(world, "h2")
     for other in "h1", "h4":
         world.mend("h3", other)
@@ -60,7 +61,7 @@ def test_an_excluded_address_rests_after_a_takeover(asker: str, restarts: bool) 
         host.settings = replace(host.settings, excluded=(Range(address, address + 1),))
         restart(world, host.name, run_ms=3_000)
     world.run_for(10_000)
-    fixed = ClaimAddress("first", address, 27, 5_000, is_new=True)
+    fixed = ClaimAddress("first", address, 27, 5_000, class_=CONTAINER, is_new=True)
     leased(answer(world, "h2", fixed))
     remove_while_running(world, "h2")
     if restarts:
