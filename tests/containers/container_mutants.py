@@ -131,7 +131,7 @@ MUTANTS = (
         "The grace of a stopped container goes on after it was allocated for again.",
         RULE,
         (Edit(Watcher._mark, "watch.asked(holder)", "pass"),),
-        Shown(38),
+        Shown(19),
     ),
     Mutant(
         "watcher-misses-a-restart",
@@ -147,7 +147,7 @@ MUTANTS = (
         "`reconcile` frees what was leased after its list was made.",
         RULE,
         (Edit(orphaned, "lease.since.timestamp() * 1000 <= made_ms", "True"),),
-        Shown(46),
+        Shown(50),
     ),
     Mutant(
         "reconcile-frees-what-others-look-after",

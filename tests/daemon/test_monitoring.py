@@ -140,6 +140,7 @@ def test_every_query_finds_data_of_a_real_daemon(daemon: Daemon, prometheus: Pro
         for name in re.findall(r"^\| `(ringipam_\w+)`", PAGE, re.MULTILINE)
     }
     empty.add('ALERTS{alertname="RingipamPoolFullSoon"}')  # only while the leases become more
+    empty.discard("ringipam_dropped_packets_total")  # only a host with a packet filter has it
     ids = map("c{}".format, count())
 
     def allocate(most: int, subnet: str | None = None) -> None:
