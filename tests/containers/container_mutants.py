@@ -88,7 +88,7 @@ MUTANTS = (
             Edit(Reconciler.compare, "[] if self.other_engine_notice else unknown", "unknown"),
             Edit(Reconciler.compare, "unknown if its_own else []", "unknown"),
         ),
-        Shown(21),
+        Shown(45),
     ),
     Mutant(
         "reconciler-trusts-empty-data",
@@ -96,7 +96,7 @@ MUTANTS = (
         "Docker starts without its data, and its networks count as removed.",
         RULE,
         (Edit(Reconciler._recognise, "engine = snapshot.engine", "engine = Identity(snapshot.engine.root)"),),
-        Shown(25),
+        Shown(45),
     ),
     Mutant(
         "watcher-trusts-empty-data",
