@@ -21,6 +21,7 @@ from ringipam.core.wire.space import Dispute
 from ringipam.errors import InUseError, NotFoundError, RequestError, RequestTimeoutError
 from ringipam.model.address import Cidr, address_text, parse_cidr
 from ringipam.model.forming import parse_init
+from ringipam.model.lease import CONTAINER
 from sim.assembly import World
 
 pytestmark = pytest.mark.long
@@ -308,7 +309,7 @@ def test_a_conflict_waits_for_every_host_that_has_reported_the_address() -> None
         remove(world, host)
         world.run_for(35_000)
         if heir:
-            answer(world, heir, ClaimAddress("on-h3", address, 27, 10_000))
+            answer(world, heir, ClaimAddress("on-h3", address, 27, 10_000, class_=CONTAINER))
     for host in ("h2", "h3"):
         for other in ("h1", "h4", "h5"):
             world.mend(host, other)

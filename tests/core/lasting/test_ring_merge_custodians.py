@@ -276,7 +276,7 @@ def got_back_while_cut_off(seed: int) -> tuple[World, int]:
     return world, address
 
 
-@pytest.mark.parametrize("seed", [3, 11])
+@pytest.mark.parametrize("seed", [6, 11])
 def test_s34_take_does_not_rely_on_what_an_owner_has_confirmed_before_it_got_the_address_back(seed: int) -> None:
     world, address = got_back_while_cut_off(seed)
     part(world, "h3", "h7")
@@ -302,7 +302,7 @@ def test_s12_an_owner_that_got_an_address_back_is_told_again_before_its_data_is_
     leased(answer(world, "h3", Allocate("db", None, 10_000)))
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [2, 7])
 def test_s12_a_member_that_has_not_heard_of_a_grant_does_not_confirm_the_new_owner(seed: int) -> None:
     """h4 still takes h2 for the owner of bob's address."""
     world, address = got_back_while_cut_off(seed)

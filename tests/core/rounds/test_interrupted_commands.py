@@ -14,7 +14,7 @@ from ringipam.core.wire.gossip import CompareMembers, Digest, Offer
 from ringipam.errors import FencedError, NotReadyError, RequestError, RequestTimeoutError, RingIpamError
 from ringipam.features.machines.requests import AssociateMachine, PutMachine, RemoveMachine
 from ringipam.model.address import address_text, parse_cidr
-from ringipam.model.lease import Lease
+from ringipam.model.lease import CONTAINER, Lease
 from ringipam.model.plan import Plan, Pool
 from sim.assembly import World
 
@@ -54,7 +54,8 @@ def test_a_takeover_is_in_doubt_before_a_waiting_claim_is_answered(run_ms: int) 
 
 def grant_before_h1_returns(world: World, donor: str) -> Lease:
     """h3 claims an address of the donor and stops. Then h1 starts, the only host that knows of the removal of h3."""
-    granted = leased(answer(world, "h3", ClaimAddress("c", world.hosts[donor].peer.possessed()[0].start, 27, 5_000)))
+    address = world.hosts[donor].peer.possessed()[0].start
+    granted = leased(answer(world, "h3", ClaimAddress("c", address, 27, 5_000, class_=CONTAINER)))
     world.crash("h3")
     world.restart("h1")
     return granted
