@@ -104,14 +104,14 @@ def test_a_block_stays_leased_while_podman_has_it_and_is_leased_again_if_it_is_l
     podman("network", "rm", "web")
     podman("network", "create", "--subnet", "10.32.0.0/27", "mine")
     machine.run("ip", "route", "add", "default", "via", "192.168.77.254", "mtu", "1450")
-    assert does(machine, "create", "db")["subnets"] == ["10.32.1.0/24"]
-    assert json.loads(podman("network", "inspect", "db"))[0]["options"]["mtu"] == "1450"
+    assert does(machine, "create", "shop")["subnets"] == ["10.32.1.0/24"]
+    assert json.loads(podman("network", "inspect", "shop"))[0]["options"]["mtu"] == "1450"
     machine.run("ip", "address", "add", "fd00:32::1/64", "dev", "lo")
     assert "the Podman network mine uses 10.32.0.0/26" in refuses(machine, "remove", "web")
     podman("network", "rm", "mine")
     machine.run("ip", "address", "del", "fd00:32::1/64", "dev", "lo")
     assert sorted(does(machine, "remove", "web")["released"]) == made["subnets"]
-    assert [lease["id"] for lease in machine.leases()] == ["podman:db"]
+    assert [lease["id"] for lease in machine.leases()] == ["podman:shop"]
 
 
 def test_a_network_with_ipv6_keeps_the_default_route_of_a_router_also_after_a_reboot(machine: Machine) -> None:
