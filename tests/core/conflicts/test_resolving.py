@@ -409,7 +409,7 @@ def test_an_address_in_a_block_rests_in_full_although_the_block_ends() -> None:
     world = world_of(address_range="10.0.0.0/27", checked=False)
     address = ip("10.0.0.9")
     assert world.owner_of("10.0.0.9") == "h2"
-    leased(answer(world, "h2", ClaimAddress("stays", address, 27, 5_000)))
+    leased(answer(world, "h2", ClaimAddress("stays", address, 27, 5_000, class_=CONTAINER)))
     cut_off(world, "h2", run_ms=12_000)
     remove(world, "h2")
     world.run_for(35_000)

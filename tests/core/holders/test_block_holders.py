@@ -20,10 +20,13 @@ from ringipam.core.unleased.address_reports import OWN
 from ringipam.core.wire.space import Dispute
 from ringipam.errors import InUseError, NoSpaceError, NotFoundError, RequestTimeoutError
 from ringipam.model.address import Cidr, Range, address_text, parse_address, parse_cidr
-from ringipam.model.lease import Lease
+from ringipam.model.lease import VIA, Lease
 from sim.assembly import World
 
 pytestmark = pytest.mark.long
+
+OF_DOCKER = {VIA: "docker"}
+"""The labels of a block that ends with its host. A removal adopts a block that was made by hand."""
 
 
 def block_of(world: World, host: str) -> Lease:
@@ -173,7 +176,8 @@ def test_a_block_that_is_a_whole_range_is_not_used_when_the_other_range_is_full(
 def test_the_owner_of_a_part_of_a_block_is_told_of_a_part_that_it_has_got_since() -> None:
     """h2 was removed by mistake. It reports its block just as the parts pass from h1 to h3."""
     world = world_of(address_range="10.0.0.0/26", checked=False)
-    block, removed = block_of(world, "h2").block.range, world.hosts["h2"]
+    block = leased(answer(world, "h2", AllocateBlock("network", 28, None, 5_000, OF_DOCKER))).block.range
+    removed = world.hosts["h2"]
     world.network.cut_between(["h2"], ["h1", "h3", "h4"])
     world.run_for(12_000)
     answer(world, "h1", RemovePeers((removed.settings.peer,), 10_000, off=True))
@@ -226,7 +230,7 @@ def test_a_block_that_waits_for_the_former_address_of_a_machine_loses_no_other_m
     leased(answer(world, "h2", ClaimAddress("machine:vm", subnet.start + 1, 26, 8_000)))
     answer(world, "h2", Release("machine:vm"))
     block = AllocateBlock("network", 29, subnet, 700_000)
-    leased(answer(world, "h2", block))
+    leased(answer(world, "h2", AllocateBlock("network", 29, subnet, 700_000, OF_DOCKER)))
     world.crash("h2")
     world.add_host("new", None, ["h1"]).start()
     world.run_for(20_000)
