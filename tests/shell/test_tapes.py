@@ -52,7 +52,7 @@ pytestmark = pytest.mark.long
 
 SIMULATED = (1, 4, 9, 12)
 """Seeds in which no user asks again in the moment of an answer. Only simulated users are so quick."""
-REAL = (5, 6)
+REAL = (1, 6)
 """Seeds in which no message arrives while a caller waits to share its commit, as the simulator commits at once."""
 SECONDS = 16
 FAULTS = "crash,crash-mid-effects,split,isolate,pair,flap,loss,copies,disorder,power-loss,disk-fails,disk-slow,pause"
