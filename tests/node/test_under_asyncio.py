@@ -112,7 +112,7 @@ def test_a_node_that_fails_says_so_at_once(config, monkeypatch, caplog):
             with pytest.raises(NotReadyError, match=r"has failed.*ZeroDivisionError"):
                 await node.status()
 
-    monkeypatch.setattr("ringipam.node.node.Node._check_routes", fail)
+    monkeypatch.setattr("ringipam.node.node.Node._log_slowness", fail)
     with pytest.raises(ZeroDivisionError):
         asyncio.run(main())
 

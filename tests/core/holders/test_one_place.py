@@ -76,6 +76,7 @@ REFUSE_TOO = {
     "client/wiring.py": (2, "refuses a call that waits too long and a route that exists, and issues no address"),
     "core/lasting/moves.py": (1, "refuses a second link for one lease, and issues no address"),
     "features/tenants/cli.py": (1, "refuses the name of a token, and no address"),
+    "features/tenants/emptied.py": (1, "refuses a plan, and no address"),
     "runtimes/docker/driver.py": (2, "rewords refusals"),
     "runtimes/watch/watcher.py": (1, "reads the namespaces of one holder, which the core does not know"),
 }
@@ -120,6 +121,7 @@ READ_EXCLUSIONS = {
     "features/routes/strays.py": "keeps the routes of leases there",
     "features/names/catalogue.py": "counts and checks names; the core still decides about their addresses",
     "features/setup/installing.py": "compares two configurations",
+    "features/setup/ranges.py": "leaves them out of its warnings",
     "features/importing/changes.py": "writes notes",
     "features/importing/rules.py": "lists them for `handback`",
     "features/importing/handback.py": "writes them into the files of another IPAM",

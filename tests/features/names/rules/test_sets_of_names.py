@@ -154,7 +154,7 @@ def test_a_set_counts_as_used_if_its_activation_has_lost_against_a_removal() -> 
 
 
 def test_a_name_that_is_leased_while_its_set_is_being_closed_keeps_the_set() -> None:
-    world = with_set()
+    world = with_set(copies=0)  # or the claim would wait for its copy until the set is closed on h2, too
     done(world, "h2", claim("web-007", "early"))
     done(world, "h2", Release("early"))
     world.network.slow("h1", "h2", 300)
