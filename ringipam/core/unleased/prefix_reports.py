@@ -23,7 +23,16 @@ from ringipam.core.part import Part, Verbs
 from ringipam.core.settings import name_of
 from ringipam.core.state import State
 from ringipam.core.unleased.own_prefixes import Classifier, Memory
-from ringipam.core.unleased.prefixes import Foreign, by_prefix, describe, read_prefixes, read_words, table_of, tellable
+from ringipam.core.unleased.prefixes import (
+    Foreign,
+    by_prefix,
+    describe,
+    is_part,
+    read_prefixes,
+    read_words,
+    table_of,
+    tellable,
+)
 from ringipam.core.wire.gossip import DocumentVersion
 from ringipam.errors import FencedError, OutOfRangeError, RequestError
 from ringipam.model.address import Cidr, prefixes_of
@@ -208,7 +217,7 @@ class PrefixReports(Part):
         self.shared.of(EXCLUDED).update(dict.fromkeys(map(str, self._excluded), "1"))
         if self._paths is not None:
             cards = [path.prefix for path in self._paths if path.reason == "card"]
-            covered = [whole for whole in self._new_ranges if any(_is_larger(card, whole) for card in cards)]
+            covered = [whole for whole in self._new_ranges if is_part(whole, cards)]
             self.shared.of(COVERED).update(dict.fromkeys(sorted(map(str, covered)), "1"))
             self._new_ranges.clear()
 
@@ -235,15 +244,13 @@ class PrefixReports(Part):
         if self.settings.routes == "off" or not self.members.others():
             return
         for prefix, reports in by_prefix(self.pools.foreign.reports).items():
+            if prefix not in self.ranges.all or prefix in self.ranges.later:
+                continue
             is_planned = any(pool.announce or not pool.managed for pool in self.pools.at(prefix.start))
-            is_named = self.settings.subnet is not None and _is_larger(self.settings.subnet, prefix)
+            is_named = self.settings.subnet is not None and is_part(prefix, [self.settings.subnet])
             is_lan = reports[0].reason == "card" and self._classifier().has_other_member(prefix)
-            if prefix in self.ranges.all and prefix not in self.ranges.later and not (is_planned or is_named or is_lan):
+            if not (is_planned or is_named or is_lan):
                 yield (
                     f"the range {prefix} gets no routes, as it is {describe(reports)}. If no other device has an"
                     f" address in the range, run `ringipam range use {prefix}`"
                 )
-
-
-def _is_larger(network: Cidr, whole: Cidr) -> bool:
-    return network != whole and network.range.covers(whole.range)

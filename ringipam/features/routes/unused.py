@@ -2,7 +2,8 @@
 
 The range may be a network of devices behind a router, which an import or a pool is about to record. Routes would cut
 the hosts off from it meanwhile. The first host with a container, guest or block there writes the document
-`routed/CIDR`, which stays. A claim may record a device, so it starts no routes. `range use` does.
+`routed/CIDR`, which stays until `range use --undo`. A claim may record a device, so it starts no routes. `range use`
+does.
 """
 
 from collections.abc import Iterable
