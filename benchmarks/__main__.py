@@ -82,6 +82,7 @@ def run(directory: Path, scale: Scale, names: list[str]) -> Results:
             with Setting(directory / name, larder, scale) as setting:
                 result.skipped = setting.skipped
                 measure(ROWS[name], setting, result)
+                results.machine |= setting.versions
         except (Exception, SystemExit) as error:  # the other rows are still useful
             result.failed = f"{type(error).__name__}: {error}"
             progress(f"{name}: broken off: {result.failed}")

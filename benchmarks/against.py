@@ -1,6 +1,6 @@
 """Compares the working tree with an earlier commit, with etcd and with host-local, all taking turns in one run.
 
-    python -m benchmarks.against COMMIT [--rounds N] [--seconds S] [--json]
+    python -m benchmarks.against [COMMIT] [--rounds N] [--seconds S] [--json]
 
 It takes about 90 seconds. The load is that of the rows `callers` and `cni` of `python -m benchmarks`, without leases.
 Each ratio is computed for every round; the table shows the median and the quartiles.
@@ -15,7 +15,7 @@ from pathlib import Path
 
 from benchmarks.__main__ import measure
 from benchmarks.cni import host_local, ringipam
-from benchmarks.commits import source_of
+from benchmarks.commits import LATEST_RELEASE, source_of
 from benchmarks.contender import Contender
 from benchmarks.daemons import process, wait_for
 from benchmarks.figures import Spread, shown
@@ -67,7 +67,7 @@ def contenders(old: Path, setting: Setting) -> list[Contender]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("commit", metavar="COMMIT")
+    parser.add_argument("commit", nargs="?", default=LATEST_RELEASE, metavar="COMMIT", help="the latest release")
     parser.add_argument("--rounds", type=int, default=7, metavar="N", help="how many turns each one has; 7")
     parser.add_argument("--seconds", type=float, default=0.35, metavar="S", help="how long a turn is; 0.35")
     parser.add_argument("--json", action="store_true", help="machine-readable")
@@ -92,11 +92,13 @@ def main() -> None:
         figures = {
             name: dict(zip(("one", "other", "ratio"), map(asdict, row), strict=True)) for name, row in rows.items()
         }
-        print(json.dumps({"ratios": figures, "skipped": setting.skipped}, indent=1))
+        print(json.dumps({"ratios": figures, "versions": setting.versions, "skipped": setting.skipped}, indent=1))
         return
     print("| | one | other | ratio |\n|---|---|---|---|")
     for name, (first, second, ratio) in rows.items():
         print(f"| {name} | {shown(first.median)} | {shown(second.median)} | {ratio} |")
+    for name, version in setting.versions.items():
+        print(f"{name} is {version}")
     for name, why in setting.skipped.items():
         print(f"without {name}: {why}")
 

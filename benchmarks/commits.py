@@ -8,6 +8,9 @@ from pathlib import Path
 
 from benchmarks.worker import ROOT
 
+LATEST_RELEASE = "fcde7811"
+"""The commit of release 0.7. A benchmark that always compares uses it, unless it is given another."""
+
 
 @contextmanager
 def source_of(commit: str | None, packages: Sequence[str] = ("ringipam", "benchmarks")) -> Iterator[Path]:

@@ -139,6 +139,17 @@ def content_length(head: bytes) -> int:
     return int(head[at:] if stop < 0 else head[at:stop])
 
 
+def read_message(sock: socket.socket) -> bytes:
+    """Read one request or answer from a blocking socket. Returns less if the other side closes before its end."""
+    received = b""
+    while data := sock.recv(RECEIVE_SIZE):
+        received += data
+        head, ended, body = received.partition(HEAD_END)
+        if ended and len(body) >= content_length(head):
+            break
+    return received
+
+
 def over_unix(path: str) -> socket.socket:
     sock = socket.socket(socket.AF_UNIX)
     sock.connect(path)

@@ -3,9 +3,12 @@
     python -m benchmarks.lone [--against COMMIT] [--requests N] [--json]
 
 It takes about 70 seconds. Between two requests a server sleeps and its caches go cold, so a request takes several times
-as long as in a loop. The contenders are the working tree, release 0.5, etcd's JSON gateway and host-local.
+as long as in a loop. The contenders are the working tree, the latest release, etcd, a bare server and host-local.
 
 * "HTTP" is `POST /v1/leases`, and "Weave" is `POST /ip/ID`.
+* etcd is asked through its JSON gateway. "etcd × 3" is the leader of three nodes, which a datastore needs to outlive a
+  host. They share this machine's disk and have no network between them. Their CPU time is that of all three.
+* "bare" only parses, appends, syncs and answers (rivals/bare.py). It is the limit for a durable server in Python.
 * A request by HTTP counts from before `connect` until the answer is complete. A CNI ADD counts from exec to exit.
 * Each contender has its own server, and gets one request in every tenth of a second. The order within that time is
   shuffled, so other load on the machine hits all alike.
@@ -31,16 +34,15 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks import cni, lean
-from benchmarks.commits import source_of
+from benchmarks.commits import LATEST_RELEASE, source_of
 from benchmarks.daemons import process, wait_for
 from benchmarks.execs import execute
 from benchmarks.figures import Figures, percentiles, shown
 from benchmarks.load import Step
-from benchmarks.rivals import etcd, hostlocal
+from benchmarks.rivals import bare, etcd, hostlocal
 from benchmarks.worker import ROOT
 from ringipam import Client
 
-RELEASE_0_5 = "f61d3923"
 PERIOD_S = 0.1
 WARM_UP = 20
 """Requests that do not count. They load the code, and show a daemon how fast its disk is."""
@@ -48,31 +50,32 @@ PROGRESS = 100
 """A line of progress is printed after this many requests."""
 APART = ("--routes", "off", "--watch", "none", "--docker-api", "none")
 WAYS = ("HTTP", "Weave", "CNI")
-RATIOS = (*((f"new {way}", f"old {way}") for way in WAYS), ("new HTTP", "etcd"), ("new CNI", "host-local"))
+ETCD_NODES = {"etcd": 1, "etcd × 3": 3}
+RATIOS = (
+    *((f"new {way}", f"old {way}") for way in WAYS),
+    *(("new HTTP", rival) for rival in (*ETCD_NODES, "bare")),
+    ("new CNI", "host-local"),
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Contender:
     allocate: Callable[[str], float]
     """Gets an address for a container, and returns how many milliseconds that took."""
-    server: int | None = None
-    """The process whose CPU time is measured."""
+    servers: tuple[int, ...] = ()
+    """The processes whose CPU time is measured."""
 
     def cpu_s(self) -> float:
-        """Read the server's CPU clock (clock_getcpuclockid(3)). The ticks in /proc are too coarse for a short run."""
-        return 0.0 if self.server is None else time.clock_gettime(~self.server << 3 | 2)
+        """Read the servers' CPU clocks (clock_getcpuclockid(3)). The ticks in /proc are too coarse for a short run."""
+        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.servers)
 
 
 def by_http(connect: Callable[[], socket.socket], encode: lean.Encode, must_hold: bytes, container: str) -> float:
-    request, received = encode(Step("allocate", container)), b""
+    request = encode(Step("allocate", container))
     began = time.perf_counter()
     with connect() as sock:
         sock.sendall(request)
-        while data := sock.recv(lean.RECEIVE_SIZE):
-            received += data
-            head, ended, body = received.partition(lean.HEAD_END)
-            if ended and len(body) >= lean.content_length(head):
-                break
+        received = lean.read_message(sock)
         took_ms = (time.perf_counter() - began) * 1e3
     if not received.startswith(b"HTTP/1.1 2") or must_hold not in received:
         raise SystemExit(f"an allocation failed: {received!r}")
@@ -88,6 +91,19 @@ def by_cni(plugin: cni.Plugin, container: str, *, release: bool = False) -> floa
     if release:
         execute(plugin, "DEL", container)
     return took_ms
+
+
+def start_etcd(stack: ExitStack, directory: Path, size: int) -> Contender:
+    nodes = stack.enter_context(etcd.running(directory, size))
+    to_leader = partial(lean.over_tcp, nodes[0].port)
+    allocate = partial(by_http, to_leader, lean.etcd_request, b'"succeeded":true')
+    return Contender(allocate, tuple(node.pid for node in nodes))
+
+
+def start_bare(stack: ExitStack, directory: Path) -> Contender:
+    pid = stack.enter_context(bare.running(directory))
+    connect = partial(lean.over_unix, str(directory / "s"))
+    return Contender(partial(by_http, connect, lean.ringipam_request, b'"address"'), (pid,))
 
 
 def start(stack: ExitStack, directory: Path, old: Path) -> tuple[dict[str, Contender], dict[str, str]]:
@@ -107,13 +123,13 @@ def start(stack: ExitStack, directory: Path, old: Path) -> tuple[dict[str, Conte
             allocate = partial(by_http, to_daemon, weave_request, lean.HEAD_END + b"10.")
         else:
             allocate = partial(by_cni, cni.ringipam(place))
-        found[f"{age} {way}"] = Contender(allocate, daemons[age, way].pid)
-    if why := etcd.missing():
-        skipped["etcd"] = why
-    else:
-        server = stack.enter_context(etcd.running(directory / "etcd"))
-        connect = partial(lean.over_tcp, server.port)
-        found["etcd"] = Contender(partial(by_http, connect, lean.etcd_request, b'"succeeded":true'), server.pid)
+        found[f"{age} {way}"] = Contender(allocate, (daemons[age, way].pid,))
+    for name, size in ETCD_NODES.items():
+        if why := etcd.missing():
+            skipped[name] = why
+        else:
+            found[name] = start_etcd(stack, directory / f"etcd-{size}", size)
+    found["bare"] = start_bare(stack, directory / "bare")
     if why := hostlocal.missing():
         skipped["host-local"] = why
     else:
@@ -147,7 +163,7 @@ def measure(contenders: Mapping[str, Contender], requests: int) -> dict[str, Fig
     figures = {}
     for name, contender in contenders.items():
         figures[name] = {f"{rank}_ms": value for rank, value in percentiles(times[name]).items()}
-        if contender.server is not None:
+        if contender.servers:
             figures[name]["cpu_ms"] = round((contender.cpu_s() - before_s[name]) / requests * 1e3, 3)
     return figures
 
@@ -163,7 +179,7 @@ def ratios_of(figures: Mapping[str, Figures]) -> dict[str, Figures]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--against", default=RELEASE_0_5, metavar="COMMIT", help="the old code; release 0.5")
+    parser.add_argument("--against", default=LATEST_RELEASE, metavar="COMMIT", help="the old code; the latest release")
     parser.add_argument("--requests", type=int, default=600, metavar="N", help="for each contender; 600")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()
@@ -177,14 +193,18 @@ def main() -> None:
         gc.disable()  # the time of a collection would be attributed to a server
         figures = measure(contenders, options.requests)
     ratios = ratios_of(figures)
+    versions = {"old": options.against}
+    if "etcd" in figures:
+        versions["etcd"] = etcd.version()
     if options.json:
-        print(json.dumps({"old": options.against, "figures": figures, "ratios": ratios, "skipped": skipped}, indent=1))
+        print(json.dumps({"versions": versions, "figures": figures, "ratios": ratios, "skipped": skipped}, indent=1))
         return
     print("| | p50 ms | p95 ms | p99 ms | server's CPU ms |\n|---|---|---|---|---|")
     for name, row in (figures | ratios).items():
         cells = (shown(row[key]) if key in row else "" for key in ("p50_ms", "p95_ms", "p99_ms", "cpu_ms"))
         print(f"| {name} | {' | '.join(cells)} |")
-    print(f"old is {options.against}")
+    for name, version in versions.items():
+        print(f"{name} is {version}")
     for name, why in skipped.items():
         print(f"without {name}: {why}")
 

@@ -32,6 +32,8 @@ class Setting:
         self.scale = scale
         self.skipped: dict[str, str] = {}
         """Contenders that cannot take part, with the reasons."""
+        self.versions: dict[str, str] = {}
+        """The version of each rival that has one."""
         self.stack = ExitStack()
         self.directory = directory
         self._larder = larder
@@ -84,7 +86,8 @@ class Setting:
         if why := etcd.missing():
             self.skipped["etcd"] = why
             return found
-        running = self.stack.enter_context(etcd.running(self.place()))
+        (running,) = self.stack.enter_context(etcd.running(self.place()))
+        self.versions["etcd"] = etcd.version()
         workers = {"etcd JSON": self.kept(running.json_load())}
         if why := etcd.client_missing():
             self.skipped["etcd gRPC (Go)"] = why

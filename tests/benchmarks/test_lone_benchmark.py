@@ -29,6 +29,8 @@ def test_each_contender_is_measured_or_named_as_missing() -> None:
     assert "/nowhere" in found["skipped"]["host-local"]
     assert all(row["p95_ms"] >= row["p50_ms"] > 0 and row["cpu_ms"] > 0 for row in found["figures"].values())
     assert found["ratios"].keys() >= {"new HTTP / old HTTP", "new Weave / old Weave", "new CNI / old CNI"}
+    assert "new HTTP / bare" in found["ratios"]
+    assert ("etcd" in found["versions"]) == ("etcd" in found["figures"])
 
 
 def test_each_contender_is_asked_once_in_a_period_and_the_order_changes(monkeypatch: pytest.MonkeyPatch) -> None:
