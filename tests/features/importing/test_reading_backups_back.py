@@ -32,8 +32,8 @@ def follow(run: Run, block: int, directory: Path) -> str:
     """Run the commands of one of the page's examples, and return what they print."""
     commands = re.findall(r"```console\n(.*?)```", PAGE.read_text(), re.DOTALL)[block]
     printed = ""
-    for line in commands.replace("/srv/backup", str(directory)).splitlines():
-        command, _, file = line.removeprefix("$ ringipam ").partition(" > ")
+    for line in commands.replace("/srv/backup", str(directory)).strip().splitlines():
+        command, _, file = line.strip().removeprefix("$ ringipam ").partition(" > ")
         done = run(*shlex.split(command))
         assert done.status == 0, done
         printed += done.out
