@@ -2,7 +2,6 @@
 
     python -m benchmarks.fleet [--hosts 40] [--batch 1] [--dns] [--leases 200] [--seconds 30] [--against COMMIT]
     python -m benchmarks.fleet --hosts 100 --dns --serf [--only-rest]
-    python -m benchmarks.fleet --hosts 60 --at-once 20 [--batch 1] [--dns] [--runs 1] [--against COMMIT]
 
 Needs root: each host is a network namespace with a daemon that keeps routes, and all are connected to one switch. Three
 hosts found the ring, and each further one is started when an earlier one is ready. CPU time is taken from the kernel.
@@ -12,8 +11,8 @@ other down.
 With `--serf`, encrypted Serf agents first rest on the same hosts. The time of a process leaves out what the kernel does
 for it in the background, such as keep-alives. So the whole machine is measured too, which must be idle otherwise.
 
-With `--at-once`, the last hosts are started together, and only their join is measured. With `--dns`, all hosts serve
-DNS, and each lease has a name of its own.
+With `--dns`, all hosts serve DNS, and each lease has a name of its own. benchmarks/overload.py measures many hosts that
+join at once.
 """
 
 import argparse
@@ -68,12 +67,8 @@ PERIOD_S = 0.1
 """The time between two allocations of the steady caller."""
 DNS = ("--dns", "--dns-upstream", "127.0.0.1:5353")
 """Nothing asks for outside names, so the upstream server is a closed port of the host's own namespace."""
-CROWD_S = 90.0
-"""The time that hosts which join at once have to get ready."""
 NAMES_S = 40.0
-"""The time that their names then have to reach all hosts."""
-NAME = "host-"
-"""The prefix of the name that each host leases."""
+"""The time that the names of the leases have to reach all hosts."""
 TIMED_OUT = re.compile(r"handshake took longer|no answer within|sent nothing for|no greeting")
 """How a daemon logs that a connection, its TLS handshake or its greeting took too long."""
 
@@ -108,18 +103,6 @@ class Measured:
     timed_out: float = figure("reports of a handshake that timed out")
     noticed_s: float = figure("all know that two hosts are lost after (s)")
     blocks: float = figure("blocks of a /16 that were leased at the end, of 1")
-
-
-@dataclass(slots=True)
-class Crowd:
-    """The join of many hosts at once."""
-
-    ready_s: float | None = figure(f"all have a lease after (s), within {CROWD_S:.0f}")
-    names_s: float | None = figure(f"then all hosts know all names after (s), within {NAMES_S:.0f}; only with --dns")
-    cpu_s: float = figure("CPU of an earlier host for the joins (s)")
-    all_cpu_s: float = figure("CPU of all hosts together, with the starts of the new ones (s)")
-    accused: float = figure("reports that a running host is unreachable")
-    timed_out: float = figure("reports of a handshake that timed out")
 
 
 def time_until(conditions: Iterable[Callable[[], bool]], limit_s: float) -> float | None:
@@ -200,23 +183,12 @@ def join(hosts: Sequence[Host], options: Sequence[str], batch: int, measured: Me
     say(f"{measured.join_accused} reports of unreachable hosts, and {measured.join_timed_out} of slow handshakes")
 
 
-def has_leased_its_name(host: Host) -> bool:
-    request = json.dumps({"id": f"{NAME}{host.number}", "timeout_s": 5})
-    with suppress(OSError):
-        return host.answers() and host.http("POST", "/v1/leases", request)[0] in (200, 201)
-    return False
-
-
 def names_with(host: Host, part: str) -> int:
     """Return how many names with this part a host knows, or 0 if it does not answer."""
     with suppress(OSError):
         status, text = host.http("GET", f"/v1/dns?text={part}")
         return len(json.loads(text)["records"]) if status == 200 else 0
     return 0
-
-
-def knows_all_names(host: Host) -> bool:
-    return names_with(host, NAME) == len(host.lab.hosts)
 
 
 def knows_name(host: Host, name: str) -> bool:
@@ -230,30 +202,6 @@ def accusations(hosts: Sequence[Host]) -> int:
 def timeouts(hosts: Sequence[Host]) -> int:
     """A daemon leaves out repeated warnings, so more handshakes may have timed out than it reports."""
     return sum(len(TIMED_OUT.findall(host.log)) for host in hosts)
-
-
-def join_at_once(hosts: Sequence[Host], options: Sequence[str], batch: int, at_once: int) -> Crowd:
-    earlier, newcomers = hosts[:-at_once], hosts[-at_once:]
-    found(earlier[:FOUNDERS], options)
-    grow(earlier[FOUNDERS:], options, batch)
-    for host in earlier:
-        wait(f"{host.name} has a lease", partial(has_leased_its_name, host))
-    time.sleep(SETTLE_S)
-    say(f"{at_once} hosts join at once")
-    crowd = Crowd()
-    with cpu_of(earlier) as spent:
-        launch(newcomers, options)
-        crowd.ready_s = time_until((partial(has_leased_its_name, host) for host in newcomers), CROWD_S)
-        if crowd.ready_s is not None:
-            say(f"all have a lease after {crowd.ready_s:.1f} s")
-            if "--dns" in options:
-                crowd.names_s = time_until((partial(knows_all_names, host) for host in hosts), NAMES_S)
-            time.sleep(SETTLE_S)
-        crowd.cpu_s = spent()
-    crowd.all_cpu_s = crowd.cpu_s * len(earlier) + sum(cpu_s(pid(host)) for host in newcomers)
-    crowd.accused = accusations(hosts)
-    crowd.timed_out = timeouts(hosts)
-    return crowd
 
 
 def lease(hosts: Sequence[Host], leases: int, measured: Measured, *, has_dns: bool) -> None:
@@ -354,7 +302,7 @@ def lose(hosts: Sequence[Host], measured: Measured) -> None:
     measured.blocks = int(hosts[-LOST - 1].http("POST", "/v1/leases", block)[0] == 201)
 
 
-def measure(commit: str | None, wanted: argparse.Namespace) -> Measured | Crowd:
+def measure(commit: str | None, wanted: argparse.Namespace) -> Measured:
     say(f"{wanted.hosts} hosts of {commit or 'the working tree'}")
     options = OPTIONS + DNS if wanted.dns else OPTIONS
     with (
@@ -364,8 +312,6 @@ def measure(commit: str | None, wanted: argparse.Namespace) -> Measured | Crowd:
         Lab(Path(directory), wanted.hosts, IPRANGE) as lab,
     ):
         compileall.compile_dir("ringipam", quiet=2)  # otherwise each daemon may do that
-        if wanted.at_once:
-            return join_at_once(lab.hosts, options, wanted.batch, wanted.at_once)
         measured = Measured()
         if wanted.serf:
             rest_with_serf(lab.hosts, wanted.seconds, measured)
@@ -387,14 +333,14 @@ def cell(value: float | None) -> str:
     return str(value) if isinstance(value, int) else shown(value)
 
 
-def table(columns: Mapping[str, Measured | Crowd], *, has_ratio: bool = False) -> Iterator[str]:
+def table(columns: Mapping[str, Measured], *, has_ratio: bool = False) -> Iterator[str]:
     """The ratio is that of the median of all other columns to the last one."""
     titles = [*columns, "ratio"] if has_ratio else [*columns]
     yield f"| | {' | '.join(titles)} |"
     yield "|---" * (1 + len(titles)) + "|"
     for row in fields(next(iter(columns.values()))):
         values = [getattr(measured, row.name) for measured in columns.values()]
-        if set(values) == {None} and row.name != "ready_s":
+        if set(values) == {None}:
             continue
         cells = list(map(cell, values))
         if has_ratio:
@@ -420,7 +366,6 @@ def main() -> None:
     parser.add_argument("--leases", type=int, default=200, metavar="N", help="on each host; 200")
     parser.add_argument("--seconds", type=float, default=30, metavar="S", help="of rest, and of steady calls; 30")
     parser.add_argument("--batch", type=int, default=1, metavar="N", help="how many hosts start at a time; 1")
-    parser.add_argument("--at-once", type=int, default=0, metavar="N", help="measure only how the last N join together")
     parser.add_argument("--dns", action="store_true", help="all hosts serve DNS")
     parser.add_argument("--serf", action="store_true", help="compare the CPU at rest with that of Serf agents")
     parser.add_argument("--only-rest", action="store_true", help="end after the rest")
@@ -431,10 +376,8 @@ def main() -> None:
     options = parser.parse_args()
     if not FOUNDERS + LOST <= options.hosts <= HOSTS_MAX or options.leases < 0 or not options.seconds > 0:
         parser.error(f"it takes {FOUNDERS + LOST} to {HOSTS_MAX} hosts, and some time of rest")
-    if options.batch < 1 or not 0 <= options.at_once <= options.hosts - FOUNDERS:
-        parser.error(f"a batch has at least one host, and at most {options.hosts - FOUNDERS} hosts can join at once")
-    if options.runs < 1 or (options.at_once and (options.serf or options.only_rest)):
-        parser.error("it takes at least one run, and --at-once has no rest")
+    if options.batch < 1 or options.runs < 1:
+        parser.error("it takes at least one run, and a batch has at least one host")
     if options.serf and not shutil.which(serf.PROGRAM):
         parser.error("--serf needs the program serf: apt install serf")
     if os.geteuid():
@@ -446,7 +389,7 @@ def main() -> None:
         commits[options.against] = options.against
     with source_of(options.against):  # a wrong commit is refused before the first run
         pass
-    columns: dict[str, Measured | Crowd] = {}
+    columns: dict[str, Measured] = {}
     for title, commit in commits.items():
         if columns:  # the next fleet may fail
             say("\n".join(table(columns)))

@@ -17,14 +17,14 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import chdir
+from contextlib import chdir, suppress
 from dataclasses import asdict, dataclass, fields
 from functools import partial
 from pathlib import Path
 
 from benchmarks import fleet
 from benchmarks.commits import source_of
-from benchmarks.fleet import FOUNDERS, HOSTS_MAX, LOST, figure, has_leased_its_name, knows_all_names, time_until
+from benchmarks.fleet import FOUNDERS, HOSTS_MAX, LOST, figure, time_until
 from benchmarks.hosts import say
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "hosts"))
@@ -34,6 +34,8 @@ from lab import Host, Lab
 OPTIONS = fleet.OPTIONS + fleet.DNS
 LIMIT_S = 180.0
 """The time for the joins, and again for the ring to come to rest."""
+NAME = "host-"
+"""The prefix of the name that each host leases."""
 WINDOW_S = 5.0
 RESTING_PERCENT = 0.5
 """The daemons rest if they take less than this part of a core on average, for `WINDOW_S`."""
@@ -43,9 +45,21 @@ RESTING_PERCENT = 0.5
 class Overload:
     joined_s: float | None = figure(f"all newcomers have a lease after (s), within {LIMIT_S:.0f}")
     rest_s: float | None = figure(f"from the last join until the ring is at rest (s), within {LIMIT_S:.0f}")
+    cpu_s: float = figure("CPU of an earlier host until then (s)")
     accused: int = figure("reports that a running host is unreachable")
     timed_out: int = figure("reports of a handshake that timed out")
     noticed_s: float | None = figure("after the pause, all know of a crash after (s)")
+
+
+def has_leased_its_name(host: Host) -> bool:
+    request = json.dumps({"id": f"{NAME}{host.number}", "timeout_s": 5})
+    with suppress(OSError):
+        return host.answers() and host.http("POST", "/v1/leases", request)[0] in (200, 201)
+    return False
+
+
+def knows_all_names(host: Host) -> bool:
+    return fleet.names_with(host, NAME) == len(host.lab.hosts)
 
 
 def time_until_rest(hosts: Sequence[Host]) -> float | None:
@@ -71,10 +85,12 @@ def overload(hosts: Sequence[Host], wanted: argparse.Namespace) -> Overload:
     time.sleep(fleet.SETTLE_S)
     say(f"{len(newcomers)} hosts join at once")
     measured = Overload()
-    fleet.launch(newcomers, OPTIONS)
-    measured.joined_s = time_until((partial(has_leased_its_name, host) for host in newcomers), LIMIT_S)
-    if measured.joined_s is not None:
-        measured.rest_s = time_until_rest(hosts)
+    with fleet.cpu_of(earlier) as spent:
+        fleet.launch(newcomers, OPTIONS)
+        measured.joined_s = time_until((partial(has_leased_its_name, host) for host in newcomers), LIMIT_S)
+        if measured.joined_s is not None:
+            measured.rest_s = time_until_rest(hosts)
+        measured.cpu_s = spent()
     if measured.rest_s is not None:
         say(f"the ring is at rest; a pause of {wanted.pause:.0f} s")
         time.sleep(max(0.0, wanted.pause - WINDOW_S))  # the rest began with the last window

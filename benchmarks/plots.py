@@ -80,6 +80,12 @@ def _held(row: str, leases: int, name: str, verb: str) -> Point:
     return Point(row, called(f"{leases:,} leases, {name}", 1), verb, "p50_ms")
 
 
+def _label(line: Line, results: Results) -> str:
+    """Return the name of a line, with the version of etcd."""
+    version = results.machine.get("etcd")
+    return line.name.replace("etcd", f"etcd {version}") if version else line.name
+
+
 def _draw(results: Results, across: str, up: str, lines: Iterable[Line], floor: Spread | None, path: Path) -> None:
     matplotlib.use("svg")
     matplotlib.rcParams.update({"svg.hashsalt": "ringipam", "svg.fonttype": "none", "font.size": 9, "axes.grid": True})
@@ -96,7 +102,8 @@ def _draw(results: Results, across: str, up: str, lines: Iterable[Line], floor: 
         below = [spread.median - spread.low for _, spread in found]
         above = [spread.high - spread.median for _, spread in found]
         style = {"linewidth": 1.0, "markersize": 4, "capsize": 2, **line.style}
-        axes.errorbar([ticks.index(at) for at, _ in found], medians, yerr=[below, above], label=line.name, **style)
+        label = _label(line, results)
+        axes.errorbar([ticks.index(at) for at, _ in found], medians, yerr=[below, above], label=label, **style)
     if floor is not None:
         axes.axhline(floor.median, color="black", linewidth=0.8, linestyle="-.", label=FLOOR[0])
     axes.set_xticks(range(len(ticks)), [f"{tick:,.0f}" for tick in ticks])

@@ -72,22 +72,11 @@ def test_real_hosts_at_rest_are_measured_beside_serf() -> None:
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.feature("dns")
-def test_real_hosts_that_join_at_once_are_measured_until_all_know_all_names() -> None:
-    measured = printed("benchmarks.fleet", "--hosts", "6", "--at-once", "3", "--dns")["working tree"]
-
-    assert measured["accused"] == 0
-    assert min(measured["ready_s"], measured["names_s"], measured["cpu_s"]) > 0
-
-
-@pytest.mark.beyond_ci
-@pytest.mark.slow
-@pytest.mark.root
-@pytest.mark.feature("dns")
 def test_an_overload_of_real_hosts_is_measured_until_they_rest_and_notice_a_crash() -> None:
     measured = printed("benchmarks.overload", "--hosts", "3", "--newcomers", "2", "--pause", "0")["run 1"]
 
     assert measured["accused"] == 0
-    assert min(measured["joined_s"], measured["rest_s"], measured["noticed_s"]) > 0
+    assert min(measured["joined_s"], measured["rest_s"], measured["cpu_s"], measured["noticed_s"]) > 0
 
 
 @pytest.mark.beyond_ci
