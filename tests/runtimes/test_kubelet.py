@@ -57,7 +57,7 @@ class Node:
         return list(self.machine.root("/var/lib/cni/results").glob("*"))
 
     def delete_empty_results(self) -> None:
-        """Do what docs/containerd.md says if containerd was killed while it stored the result of an ADD."""
+        """Do what docs/operations/not-released.md says if containerd was killed while it stored an ADD's result."""
         for path in self.cached_results():
             if not path.stat().st_size:
                 path.unlink()

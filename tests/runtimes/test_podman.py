@@ -19,7 +19,7 @@ pytestmark = [
 ]
 
 REAP_AFTER_S = "2"
-DOCUMENTED = Path(__file__).parent.parent.parent / "docs/podman.md"
+DOCUMENTED = Path(__file__).parent.parent.parent / "docs/cni.md"
 
 
 def podman_on(machine: Machine) -> Podman:
