@@ -204,7 +204,7 @@ def test_every_page_can_be_followed_on_one_cluster_and_no_client_loses_an_answer
     with ExitStack() as stack:
         lab = stack.enter_context(Lab(tmp_path, 4))
         for number, namespace in enumerate([lab.switch, *(host.namespace for host in lab.hosts)], 1):
-            for network in ("192.0.2", "198.51.100"):
+            for network in ("192.168.50", "198.51.100"):
                 run(*entering(namespace), "ip", "address", "add", f"{network}.{number}/24", "dev", "br0")
         machines = {f"host{number}": stack.enter_context(machine(lab, number, tmp_path)) for number in range(1, 5)}
 
