@@ -18,7 +18,6 @@ EXAMPLES = (
     "docs/install.md",
     "docs/kubernetes.md",
     "docs/lan-addresses.md",
-    "docs/operations/add-a-host.md",
 )
 """The files whose commands name a file or the image of the release."""
 VERSIONED = {

@@ -1,4 +1,4 @@
-"""`setup` offers tunnels, prepares a host for them, and waits for handshakes (docs/setup.md#tunnels)."""
+"""`setup` offers tunnels, prepares a host for them, and waits for handshakes (docs/tunnels.md)."""
 
 import json
 import shutil
