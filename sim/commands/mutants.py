@@ -134,7 +134,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("--named", action="store_true", help="only the seed, exploration or test that --table names")
     shown = parser.add_mutually_exclusive_group()
     shown.add_argument("--json", action="store_true", help="print one JSON object for each mutant, a line each")
-    shown.add_argument("--markdown", action="store_true", help="print a table as in docs/simulator.md")
+    shown.add_argument("--markdown", action="store_true", help="print a table in Markdown")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
 
 

@@ -297,7 +297,7 @@ def _parsed(recorder: Recorder, violation: str) -> dict[str, str]:
             said = type(known).__doc__ or ""
             module = sys.modules[type(known).__module__].__doc__ or said
             return {"checker": checker, "text": text, "property": " ".join(_plain(module).split())}
-    return {"checker": checker, "text": text, "property": "see docs/simulator.md"}
+    return {"checker": checker, "text": text, "property": "see its file in sim/checkers"}
 
 
 def _plain(text: str) -> str:

@@ -44,16 +44,16 @@ def test_the_file_of_the_tutorial_gives_the_answer_that_it_shows() -> None:
 
 
 @pytest.mark.feature("networks")
-def test_the_tests_of_the_platform_pass_as_the_page_shows_them(tmp_path: Path) -> None:
+def test_the_tests_of_the_page_and_of_the_platform_pass(tmp_path: Path) -> None:
     shutil.copy(DOCS / "examples/sandbox_platform.py", tmp_path)
-    tests = Path(shutil.copy(DOCS / "examples/test_sandbox_platform.py", tmp_path))
-    command = [sys.executable, "-m", "pytest", "-q", "--basetemp=temporary", tests.name]
+    shutil.copy(DOCS / "examples/test_sandbox_platform.py", tmp_path)
+    (tmp_path / "test_of_the_page.py").write_text(BLOCKS["python"])
+    command = [sys.executable, "-m", "pytest", "-q", "--basetemp=temporary"]
     without_plugins = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
 
     done = subprocess.run(command, cwd=tmp_path, env=without_plugins, capture_output=True, text=True, check=False)
 
-    assert done.stdout.splitlines()[-1].startswith("2 passed in "), done.stdout
-    assert tests.read_text().startswith(BLOCKS["python"])
+    assert done.stdout.splitlines()[-1].startswith("3 passed in "), done.stdout
 
 
 def test_a_rack_lasts_for_about_three_minutes() -> None:
