@@ -46,6 +46,7 @@ def template(text: str) -> str:
     return re.sub(r"\{[^{}]*\}|%s", PLACE, text)
 
 
+@cache
 def warnings() -> list[Message]:
     return [
         Message(where, value.lineno, text)

@@ -1,6 +1,7 @@
 """docs/operations/warnings.md has an entry for every warning that operators can see, and no outdated entries.
 
-For a new warning, copy the lines that this test prints into the right group, and write what to do.
+For a new warning, copy the lines that this test prints into the right group, and write what to do. If the
+warning goes on to name the next step, its entry may end in "…" in place of that part.
 """
 
 import re
@@ -11,6 +12,7 @@ from message_templates import Message, template, texts, warnings
 
 PAGE = Path(__file__).parent.parent / "docs/operations/warnings.md"
 STUB = "WHAT TO DO."
+AND_SO_ON = " …"
 
 
 def entries(page: str) -> dict[str, str]:
@@ -30,12 +32,19 @@ def _code(line: str) -> str | None:
     return span[2].strip() if span else None
 
 
+def fits(entry: str, text: str) -> bool:
+    """Whether the entry is the template `text`, or its beginning."""
+    if entry.endswith(AND_SO_ON):
+        return text.startswith(entry.removesuffix(AND_SO_ON))
+    return entry == text
+
+
 def missing(page: str, found: list[Message]) -> dict[str, list[Message]]:
     """The messages without an entry, by template."""
     there = entries(page)
     lacking: dict[str, list[Message]] = {}
     for message in found:
-        if message.template not in there:
+        if not any(fits(entry, message.template) for entry in there):
             lacking.setdefault(message.template, []).append(message)
     return lacking
 
@@ -59,9 +68,17 @@ def test_every_warning_has_an_entry() -> None:
 
 @pytest.mark.feature("by_routes", "routes", "virtual", "spares", "machines", "setup", "podman")
 def test_no_entry_is_of_a_message_that_is_gone() -> None:
-    gone = entries(PAGE.read_text()).keys() - texts()
+    in_source = texts()
+    gone = [entry for entry in entries(PAGE.read_text()) if not any(fits(entry, text) for text in in_source)]
 
     assert not gone, f"{PAGE} has entries for messages that are not in the source:\n" + "\n".join(gone)
+
+
+def test_no_entry_stands_for_two_warnings() -> None:
+    templates = {message.template for message in warnings()}
+    vague = [entry for entry in entries(PAGE.read_text()) if sum(fits(entry, text) for text in templates) > 1]
+
+    assert not vague, f"{PAGE} needs more words of:\n" + "\n".join(vague)
 
 
 def test_every_entry_says_what_to_do() -> None:
