@@ -347,4 +347,7 @@ def _parse_endpoint(text: str) -> Endpoint:
 
 
 def _public_key(private: bytes) -> bytes:
-    return X25519PrivateKey.from_private_bytes(private).public_key().public_bytes_raw()
+    try:
+        return X25519PrivateKey.from_private_bytes(private).public_key().public_bytes_raw()
+    except (ImportError, AttributeError) as error:  # an upgrade may have replaced the library since the start
+        raise OSError(errno.ELIBACC, f"cannot load the library cryptography ({error}): restart ringipam") from None

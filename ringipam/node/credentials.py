@@ -8,6 +8,7 @@ from ringipam.errors import RequestError
 from ringipam.log import get_logger
 from ringipam.model.config import Config
 from ringipam.node import tls
+from ringipam.node.certificates import Validity
 from ringipam.node.environment import InThread
 from ringipam.node.file_changes import FileChanges
 from ringipam.node.rotation import CHECK_INTERVAL_S, ReloadedFiles
@@ -30,7 +31,7 @@ class Credentials:
         self._config = config
         self._wall_s = wall_s
         self._doubt: str | None = None
-        self._validities: list[tls.Validity] = []
+        self._validities: list[Validity] = []
         self._rotated = ReloadedFiles("the credentials", tls.files(config), self._read)
 
     @property
@@ -88,7 +89,7 @@ def permission_warnings(path: Path, option: str) -> list[str]:
     return [f"{option} {path} can be accessed by every user of this host: run chmod 600 on it"] if mode & 0o007 else []
 
 
-def _expiry(validity: tls.Validity, now: datetime) -> str | None:
+def _expiry(validity: Validity, now: datetime) -> str | None:
     what, begin, end = validity
     if now >= end:
         return f"{what} has expired at {end:%Y-%m-%d %H:%M}Z: no new connection succeeds with it"

@@ -23,8 +23,8 @@ NAMESPACES = ("net", "uts", "pid", "mnt")
 def warm_up() -> None:
     for module in walk_packages(ringipam.__path__, "ringipam."):
         import_module(module.name)
-    tls._ca_key = cache(tls._ca_key)
-    tls._ca_key(PASSWORD.encode())
+    tls._ca_secret = cache(tls._ca_secret)
+    tls._ca_secret(PASSWORD.encode())
     gc.freeze()  # a collection would copy every page
 
 

@@ -8,11 +8,10 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ringipam.errors import RequestError, StoreError
 from ringipam.model.config import Config
-from ringipam.node import tls
+from ringipam.node import certificates, tls
 
 
 def with_password(directory: Path, password: str, name: str = "host1") -> Config:
@@ -55,9 +54,7 @@ def test_certificates_pass_the_strict_checks_of_newer_pythons(tmp_path: Path) ->
 
 
 def test_the_derived_ca_is_the_same_bytes_on_every_node() -> None:
-    key = Ed25519PrivateKey.from_private_bytes(bytes(32))
-
-    assert tls.ca_certificate(key) == tls.ca_certificate(key)
+    assert certificates.ca_certificate(bytes(32)) == certificates.ca_certificate(bytes(32))
 
 
 def test_only_tls_13_is_spoken(tmp_path: Path) -> None:

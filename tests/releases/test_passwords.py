@@ -119,3 +119,26 @@ def test_a_locale_with_latin_1_changes_no_key_and_no_refusal(files: Path, today:
     subprocess.run(["localedef", "-i", "en_US", "-f", "ISO-8859-1", str(tmp_path / "latin")], check=True)
 
     assert keys(files, {**os.environ, "LOCPATH": str(tmp_path)}, "latin", "ISO-8859-1") == today
+
+
+START = """
+import sys
+from ringipam import Config
+from ringipam.node import tls
+
+pair = tls.contexts(Config("10.0.0.0/24", password_file=f"{sys.argv[1]}/password", data_dir=sys.argv[1]))
+sys.exit(tls.refusal_reason(pair))
+"""
+
+
+def test_an_upgrade_and_a_downgrade_keep_the_certificate(release: Release, tmp_path: Path) -> None:
+    (tmp_path / "password").write_text("correct horse")
+
+    def kept_after_start(environment: Mapping[str, str]) -> bytes:
+        subprocess.run([sys.executable, "-P", "-c", START, tmp_path], env=environment, check=True, timeout=60)
+        return (tmp_path / "tls/node.pem").read_bytes()
+
+    first, upgraded, downgraded = map(kept_after_start, (release.environment, os.environ, release.environment))
+
+    assert upgraded.partition(b"\n")[2] == first
+    assert downgraded == upgraded
