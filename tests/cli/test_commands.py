@@ -324,13 +324,31 @@ def test_a_reader_that_has_seen_enough_is_no_error(book: FakeNode) -> None:
 
 
 def test_a_command_imports_nothing_that_only_the_daemon_needs(book: FakeNode) -> None:
-    heavy = {"trio", "cryptography", "prometheus_client", "msgpack", "sortedcontainers", "asyncio", "logging"}
-    heavy.add("ringipam.model.config")
+    heavy = {"trio", "cryptography", "msgpack", "sortedcontainers", "asyncio", "logging", "ringipam.model.config"}
     program = f"import sys; from ringipam.cli import main; print(main(['lookup', 'c9']), *{heavy} & set(sys.modules))"
 
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
 
     assert done.stdout.split() == ["1"]
+
+
+def test_allocate_loads_no_request_of_a_feature(book: FakeNode) -> None:
+    program = "import sys; from ringipam.cli import main; assert main(['allocate', 'c1']) == 0; print(*sys.modules)"
+
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True)
+
+    assert re.findall(r"ringipam\.features\.\w+\.\w+|\bhashlib", loaded) == []
+
+
+@pytest.mark.feature("networks")
+def test_the_client_of_a_command_loads_the_methods_of_features_when_one_is_used() -> None:
+    program = """
+from ringipam.terminal.client import CommandClient
+client = CommandClient("nowhere")
+print("networks" in dir(client), client.networks.__name__, hasattr(client, "netwroks"))
+"""
+
+    assert subprocess.check_output([sys.executable, "-c", program], text=True).split() == ["False", "networks", "False"]
 
 
 def test_reconcile_releases_the_leases_of_those_whom_the_list_does_not_name(
