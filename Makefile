@@ -25,7 +25,7 @@ $(VENV)/bin/pip:
 	@$(PYTHON) -m venv $(VENV)
 
 # The install is editable, but it also compiles the CNI program, hence the C files.
-INSTALLED_FROM := pyproject.toml hatch_build.py $(wildcard ringipam/runtimes/cni/program/*.c)
+INSTALLED_FROM := pyproject.toml ringipam/version.py hatch_build.py $(wildcard ringipam/runtimes/cni/program/*.c)
 
 # What a node needs, within the ranges that users get.
 $(VENV)/.installed: $(INSTALLED_FROM) | $(VENV)/bin/pip

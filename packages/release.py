@@ -27,7 +27,7 @@ VERSIONED = {
     **dict.fromkeys(EXAMPLES, r"ringipam[-_:](\d+\.\d+\.\d+)"),
     "CHANGELOG.md": r"(?s)\A.*?^## ([^,\s]+)",  # only the newest section
 }
-"""Each file that repeats the version of pyproject.toml, with a pattern that finds the version."""
+"""Each file that repeats the version of ringipam/version.py, with a pattern that finds the version."""
 
 
 def build(out: Path, base: Path | None = None, plugins: Path | None = None) -> list[Path]:
@@ -59,7 +59,7 @@ def check_versions(root: Path, version: str) -> None:
         elif wrong := stated - accepted:
             differences.append(f"{name} has {' and '.join(sorted(wrong))}")
     if differences:
-        raise BuildError(f"the versions differ: pyproject.toml has {version}, but {', '.join(differences)}")
+        raise BuildError(f"the versions differ: ringipam/version.py has {version}, but {', '.join(differences)}")
 
 
 def write_checksums(files: list[Path], out: Path) -> Path:

@@ -8,9 +8,11 @@ import sys
 import tomllib
 from pathlib import Path
 
+from ringipam.version import __version__
+
 ROOT = Path(__file__).parent.parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-VERSION: str = PROJECT["version"]
+VERSION = __version__
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 """Each architecture by its name in Debian and in images, and by its name in Linux and in wheels."""
 RUN_S_MAX = 1800

@@ -21,7 +21,6 @@ As root, `host.connect_guest(lease, netns="web")` gives a network namespace that
 
 __lazy_modules__ = [
     "ringipam",
-    "ringipam._version",
     "ringipam._ways_in",
     "ringipam.errors",
     "ringipam.model.config",
@@ -32,7 +31,6 @@ __lazy_modules__ = [
 from typing import TYPE_CHECKING
 
 from ringipam import results as results
-from ringipam._version import __version__ as __version__
 from ringipam._ways_in import AsyncClient, Client, Node, open_host, open_node
 from ringipam.errors import (
     ArgumentTypeError,
@@ -52,6 +50,7 @@ from ringipam.errors import (
     UnauthorizedError,
 )
 from ringipam.model.public import Guest
+from ringipam.version import __version__ as __version__
 
 if TYPE_CHECKING:  # editors see all types that `Config` takes, and none of the core's helpers in `Lease`
     from ringipam.api.typed import Config

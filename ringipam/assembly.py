@@ -39,7 +39,7 @@ from ringipam.server import access
 from ringipam.server.routes import Asker, Route
 from ringipam.server.surface import serve_api
 from ringipam.server.v1 import daemon_view
-from ringipam.version import release
+from ringipam.version import __version__
 
 
 class HostStore(Store):
@@ -163,7 +163,7 @@ async def _open_api(config: Config, host: Host, asker: Asker, cni: Sequence[Rout
             asker,
             config.socket,
             config.http,
-            release(),
+            __version__,
             permissions=config.socket_permissions,
             access=lambda: rotated.current,
             more=(*cni, *starmap(daemon_view, host.views.items()), *host.routes),

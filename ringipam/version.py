@@ -1,13 +1,3 @@
-"""The version of ringipam."""
+"""The version of ringipam. pyproject.toml and the packages read it from here."""
 
-__lazy_modules__ = ["importlib.metadata"]
-
-from importlib.metadata import PackageNotFoundError, version
-
-
-def release() -> str:
-    """Return the version of the installed package. That takes longer than most commands."""
-    try:
-        return version("ringipam")
-    except PackageNotFoundError:
-        return "0+checkout"
+__version__ = "0.8.0"

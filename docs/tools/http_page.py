@@ -10,7 +10,7 @@ from ringipam.runtimes.cni import service
 from ringipam.server import openapi, v1
 from ringipam.server.api import Api
 from ringipam.server.openapi import Schema
-from ringipam.version import release
+from ringipam.version import __version__
 
 LIMITS = {
     "minimum": "at least {}",
@@ -26,8 +26,8 @@ def document() -> Schema:
     """Return the document that a daemon serves. No route is called, so none needs a node."""
     features.modules("requests")
     views = [v1.daemon_view(operation.kind, sentinel("show")) for operation in OPERATIONS if operation.daemon]
-    api = Api(sentinel("node"), release(), [service.route(sentinel("plugin")), *views])
-    return openapi.document(api.routes, release())
+    api = Api(sentinel("node"), __version__, [service.route(sentinel("plugin")), *views])
+    return openapi.document(api.routes, __version__)
 
 
 def render() -> str:

@@ -1,7 +1,5 @@
 """The command line. `main` runs a command, and reports errors as one line and an exit status."""
 
-__lazy_modules__ = ["ringipam.version"]
-
 import argparse
 import errno
 import os
@@ -17,7 +15,7 @@ from ringipam.features import FEATURES
 from ringipam.terminal import progress
 from ringipam.terminal.arguments import Parser, subcommands
 from ringipam.terminal.output import print_change, print_error, shows_everything, warn
-from ringipam.version import release
+from ringipam.version import __version__
 
 OK = 0
 REFUSED = 1
@@ -146,9 +144,9 @@ class _Root(Parser):
 
 
 class _Version(argparse.Action):
-    """Reads the version only when needed, as that takes longer than most commands."""
+    """Unlike the action of argparse, it prints one line on a terminal of any width."""
 
     @override
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> NoReturn:
-        print(f"ringipam {release()}")
+        print(f"ringipam {__version__}")
         parser.exit()

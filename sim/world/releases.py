@@ -64,7 +64,8 @@ class ReleasedCore:
         self.package = f"ringipam_{archive.parent.name}"
         self._archive = _Archive(archive, self.package)
         sys.meta_path.append(self._archive)
-        self.version: str = tomllib.loads(self._archive.text("pyproject.toml"))["project"]["version"]
+        project = tomllib.loads(self._archive.text("pyproject.toml"))["project"]
+        self.version: str = project.get("version") or self.module("version").__version__  # there from 0.8 on
         self.codec = self.module("core.wire.codec")
         self.events = self.module("core.events")
         self.peer = partial(self.module("core.peer").Peer, features=self.module("features").rules())

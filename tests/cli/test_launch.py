@@ -19,7 +19,7 @@ from running import Run
 from ringipam import Client, Config, DaemonUnreachableError, RingIpamError
 from ringipam.cli.launch import likely_slips
 from ringipam.model.config_file import load_config
-from ringipam.version import release
+from ringipam.version import __version__
 
 pytestmark = pytest.mark.long
 
@@ -61,7 +61,7 @@ def test_from_launch_over_allocate_lookup_and_release_to_sigterm(launch: Launch,
     greeting, invitation = next_line(process), next_line(process)
 
     assert greeting.startswith("h1.")
-    for part in (f"ringipam {release()},", "10.32.0.0/12", str(path), "listening on 127.0.0.1:"):
+    for part in (f"ringipam {__version__},", "10.32.0.0/12", str(path), "listening on 127.0.0.1:"):
         assert part in greeting
     assert "--password-file" in invitation
     assert run("allocate", "c1", "--socket", str(path)).out == "10.32.0.1/12\n"

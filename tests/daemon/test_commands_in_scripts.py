@@ -20,7 +20,7 @@ from support.repeating import twice
 from ringipam import Client
 from ringipam.cli import build_parser, main
 from ringipam.model.lease import RETURNED_BY
-from ringipam.version import release
+from ringipam.version import __version__
 
 pytestmark = [
     pytest.mark.long,
@@ -317,8 +317,8 @@ def test_lookup_and_why_take_a_leased_name_on_any_host(h1: Shell, h2: Shell) -> 
 
 
 def test_peers_shows_the_release_of_each_host(h1: Shell) -> None:
-    assert [one["release"] for one in json.loads(h1("peers", "--json"))["peers"]] == [release()]
-    assert h1("peers").splitlines()[1].split()[-1] == release()
+    assert [one["release"] for one in json.loads(h1("peers", "--json"))["peers"]] == [__version__]
+    assert h1("peers").splitlines()[1].split()[-1] == __version__
 
 
 @pytest.mark.skipif(not shutil.which("jq"), reason="needs jq")

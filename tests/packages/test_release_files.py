@@ -41,7 +41,7 @@ def test_only_the_file_with_another_version_is_named(checkout: Path, name: str, 
     path = checkout / name
     path.write_text(path.read_text().replace(before + VERSION, before + "0.0.9", 1))
 
-    assert refusal(checkout) == f"the versions differ: pyproject.toml has {VERSION}, but {name} has 0.0.9"
+    assert refusal(checkout) == f"the versions differ: ringipam/version.py has {VERSION}, but {name} has 0.0.9"
 
 
 def test_every_page_that_names_a_file_of_the_release_is_checked() -> None:
@@ -64,7 +64,7 @@ def test_a_file_without_a_version_is_named(checkout: Path) -> None:
     assert refusal(checkout).endswith("but packages/ansible/galaxy.yml has no version")
 
 
-def test_a_new_number_in_pyproject_alone_builds_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_new_number_in_the_source_alone_builds_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(release, "VERSION", "99.0.0")
 
     with pytest.raises(BuildError) as raised:

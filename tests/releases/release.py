@@ -65,11 +65,11 @@ def _unpacked(source: Path) -> Path:
     path.chmod(0o755)
     with tarfile.open(source) as archive:
         archive.extractall(path, filter="data")
-    # Without its own metadata, the release would tell other hosts the version of the installed package.
-    version = tomllib.loads((path / "pyproject.toml").read_text())["project"]["version"]
-    metadata = path / f"ringipam-{version}.dist-info/METADATA"
-    metadata.parent.mkdir()
-    metadata.write_text(f"Metadata-Version: 2.1\nName: ringipam\nVersion: {version}\n")
+    # Up to 0.7, a release without its own metadata would tell other hosts the version of the installed package.
+    if version := tomllib.loads((path / "pyproject.toml").read_text())["project"].get("version"):
+        metadata = path / f"ringipam-{version}.dist-info/METADATA"
+        metadata.parent.mkdir()
+        metadata.write_text(f"Metadata-Version: 2.1\nName: ringipam\nVersion: {version}\n")
     return path
 
 

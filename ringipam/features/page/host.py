@@ -23,7 +23,7 @@ from ringipam.model.times import time_text, timestamp_text
 from ringipam.server.http import Response
 from ringipam.server.routes import Arguments, Asker, Route
 from ringipam.server.v1 import refusal
-from ringipam.version import release
+from ringipam.version import __version__
 
 STATIC = Path(__file__).parent / "static"
 TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
@@ -41,7 +41,7 @@ HEADERS = (
 @asynccontextmanager
 async def open_host(host: Host) -> AsyncIterator[None]:
     with suppress(RingIpamError):  # a failing disk is reported elsewhere
-        await host.node.ask(NameRelease(release()))
+        await host.node.ask(NameRelease(__version__))
     host.views[ShowEvents] = partial(_events, host, time_text(datetime.now(UTC)), secrets.token_hex(8))
     host.views[ShowPage] = partial(_page, host.config)
     if host.config.http is not None:
