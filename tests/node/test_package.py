@@ -2,10 +2,12 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
 import ringipam
+from ringipam.node import tls
 
 
 @pytest.mark.parametrize("name", ringipam.__all__)
@@ -34,3 +36,42 @@ def test_the_daemon_does_not_import_pyroute2() -> None:
     program = "import ringipam.daemon, ringipam.kernel.links, sys; sys.exit('pyroute2' in sys.modules)"
 
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+HEAVY = {"cryptography", "http.client", "importlib.metadata"}
+OPEN_NODE = """
+import sys, ringipam, trio
+
+async def main():
+    async with ringipam.open_node(ringipam.Config("10.32.0.0/12", data_dir="data", listen="127.0.0.1:0")) as node:
+        await node.allocate("web")
+
+trio.run(main)
+print(*sys.modules)
+"""
+OPEN_HOST = """
+import sys, ringipam
+
+apart = {"listen": "127.0.0.1:0", "routes": "off", "watch": ["none"], "docker_api": "none", "init": "alone"}
+config = ringipam.Config("10.32.0.0/12", data_dir="data", socket="s", password_file="password", **apart)
+with ringipam.open_host(config) as host:
+    host.metrics()
+print(*sys.modules)
+"""
+
+
+def loaded_by(program: str, directory: Path) -> set[str]:
+    return set(subprocess.check_output([sys.executable, "-c", program], cwd=directory, text=True, timeout=60).split())
+
+
+def test_a_node_without_credentials_loads_no_heavy_library(tmp_path: Path) -> None:
+    assert loaded_by(OPEN_NODE, tmp_path) & HEAVY == set()
+
+
+def test_a_host_with_an_unchanged_password_loads_no_heavy_library_even_for_its_metrics(tmp_path: Path) -> None:
+    password = tmp_path / "password"
+    password.touch(0o600)
+    password.write_text("correct horse")
+    tls.contexts(ringipam.Config("10.32.0.0/12", data_dir=tmp_path / "data", password_file=password))
+
+    assert loaded_by(OPEN_HOST, tmp_path) & HEAVY == set()

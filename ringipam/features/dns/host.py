@@ -1,5 +1,13 @@
 """Runs the DNS server, and tells the core what container engines call their containers."""
 
+__lazy_modules__ = [  # loaded at the start, with --dns
+    "ringipam.features.dns.askers",
+    "ringipam.features.dns.docker_watch",
+    "ringipam.features.dns.precedence",
+    "ringipam.features.dns.server",
+    "ringipam.kernel.bridge_ports",
+]
+
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 BUSY_S = 2.0
 """How long to wait while another program is writing to the database."""
@@ -14,7 +15,7 @@ ERRORS = sqlite3.Error, UnicodeDecodeError
 
 def connect(path: Path, mode: str) -> sqlite3.Connection:
     """Connect to an existing database. `mode` is `ro` or `rw`."""
-    uri = f"{path.absolute().as_uri()}?mode={mode}"
+    uri = f"file://{quote(bytes(path.absolute()))}?mode={mode}"  # `as_uri` would load an HTTP client
     return sqlite3.connect(uri, uri=True, timeout=BUSY_S, isolation_level=None, check_same_thread=False)
 
 
