@@ -136,7 +136,7 @@ def test_hosts_with_unusual_addresses_have_tunnels(tmp_path: Path, network: str,
         for host in lab.hosts:
             readdress(host, network.format(host.number))
         found_ring(lab.hosts, at=first)
-        lab.hosts[0].cli("tunnels", "on")  # not before: alone, h1 can lease the address of h2 (docs/tunnels.md)
+        lab.hosts[0].cli("tunnels", "on")
         containers = list(map(start_container, lab.hosts))
 
         await_tunnels(lab.hosts)
