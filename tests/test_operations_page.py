@@ -1,7 +1,8 @@
 """docs/operations/warnings.md has an entry for every warning that operators can see, and no outdated entries.
 
 For a new warning, copy the lines that this test prints into the right group, and write what to do. If the
-warning goes on to name the next step, its entry may end in "…" in place of that part.
+warning goes on to name the next step, its entry may end in "…" in place of that part. A user searches the page
+for the first words of a warning, so the entry must keep enough of them.
 """
 
 import re
@@ -13,6 +14,7 @@ from message_templates import Message, template, texts, warnings
 PAGE = Path(__file__).parent.parent / "docs/operations/warnings.md"
 STUB = "WHAT TO DO."
 AND_SO_ON = " …"
+WORDS_TO_SEARCH_FOR = 4
 
 
 def entries(page: str) -> dict[str, str]:
@@ -79,6 +81,13 @@ def test_no_entry_stands_for_two_warnings() -> None:
     vague = [entry for entry in entries(PAGE.read_text()) if sum(fits(entry, text) for text in templates) > 1]
 
     assert not vague, f"{PAGE} needs more words of:\n" + "\n".join(vague)
+
+
+def test_a_shortened_entry_keeps_enough_words_to_search_for() -> None:
+    shortened = [entry for entry in entries(PAGE.read_text()) if entry.endswith(AND_SO_ON)]
+    too_short = [entry for entry in shortened if len(re.findall(r"[\w-]+", entry)) < WORDS_TO_SEARCH_FOR]
+
+    assert not too_short, f"{PAGE} needs more words of:\n" + "\n".join(too_short)
 
 
 def test_every_entry_says_what_to_do() -> None:
