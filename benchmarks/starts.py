@@ -2,7 +2,7 @@
 
     python -m benchmarks.starts [--against COMMIT] [--rounds N] [--json]
 
-It takes about 40 seconds. The old and the new code take turns, and each figure is the median of its rounds.
+It takes about 40 seconds. The old and the new code take turns, and each figure is the median of its runs.
 
 * A daemon with a password is restarted. Its time counts from exec to its first answer. Its resident memory is read
   after one request for its metrics.
@@ -24,6 +24,7 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.commits import source_of
@@ -36,8 +37,8 @@ from ringipam.kernel.links import set_up
 from ringipam.kernel.netlink import Netlink
 
 RELEASE_0_7 = "fcde7811"
-COMMANDS_PER_ROUND = 5
-"""A command is short, so its time varies the most."""
+REPEATS = 3
+"""How often a round runs the command and the program."""
 TITLES = {
     "daemon_mib": "memory of a restarted daemon, MiB",
     "daemon_ms": "start of a daemon, ms",
@@ -59,9 +60,6 @@ async def main():
 
 asyncio.run(main())
 """
-
-Sample = tuple[str, float]
-"""A key of `TITLES`, and one value."""
 
 
 def leave_the_hosts_network() -> bool:
@@ -99,55 +97,65 @@ def cpu_of_children_s() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def restart_daemon(source: Path, directory: Path, options: Sequence[str]) -> Iterator[Sample]:
-    """Start a daemon, and run the commands while it is there."""
+def start_daemon(stack: ExitStack, source: Path, directory: Path, options: Sequence[str]) -> Figures:
     began_s = time.monotonic()
-    with process(directory, *options, source=source) as daemon, Client(directory / "s") as client:
+    daemon = stack.enter_context(process(directory, *options, source=source))
+    with Client(directory / "s") as client:
         wait_for(client)
-        yield "daemon_ms", (time.monotonic() - began_s) * 1e3
-        yield "daemon_cpu_ms", time.clock_gettime(~daemon.pid << 3 | 2) * 1e3  # clock_getcpuclockid(3)
-        client.prime()
+        took_s = time.monotonic() - began_s
+        cpu_s = time.clock_gettime(~daemon.pid << 3 | 2)  # clock_getcpuclockid(3)
         client.metrics()
-        yield "daemon_mib", resident_bytes(daemon.pid) / 2**20
-        for _ in range(COMMANDS_PER_ROUND):
-            yield from allocate(source, directory / "s")
+    return {"daemon_mib": resident_bytes(daemon.pid) / 2**20, "daemon_ms": took_s * 1e3, "daemon_cpu_ms": cpu_s * 1e3}
 
 
-def allocate(source: Path, socket: Path) -> Iterator[Sample]:
+def allocate(source: Path, socket: Path) -> Figures:
     before_s = cpu_of_children_s()
     began_s = time.monotonic()
     python(source, "-m", "ringipam", "allocate", os.urandom(32).hex(), "--socket", str(socket))
-    yield "allocate_ms", (time.monotonic() - began_s) * 1e3
-    yield "allocate_cpu_ms", (cpu_of_children_s() - before_s) * 1e3
+    took_s = time.monotonic() - began_s
+    return {"allocate_ms": took_s * 1e3, "allocate_cpu_ms": (cpu_of_children_s() - before_s) * 1e3}
 
 
-def open_node(source: Path, directory: Path) -> Iterator[Sample]:
+def open_node(source: Path, directory: Path) -> Figures:
+    data = tempfile.mkdtemp(dir=directory)
     began_s = time.monotonic()
-    leased_s, cpu_s = map(float, python(source, "-c", PROGRAM, str(directory)).split())
-    yield "open_node_ms", (leased_s - began_s) * 1e3
-    yield "open_node_cpu_ms", cpu_s * 1e3
+    leased_s, cpu_s = map(float, python(source, "-c", PROGRAM, data).split())
+    return {"open_node_ms": (leased_s - began_s) * 1e3, "open_node_cpu_ms": cpu_s * 1e3}
 
 
-def measure(sources: Mapping[str, Path], directory: Path, options: Sequence[str], rounds: int) -> dict[str, Figures]:
+def one_round(
+    sources: Mapping[str, Path], directory: Path, options: Sequence[str], repeats: int
+) -> Iterator[tuple[str, Figures]]:
+    """Yield the figures of each run, with the name of its source."""
+    with ExitStack() as stack:
+        for age, source in sources.items():
+            yield age, start_daemon(stack, source, directory / age, options)
+        for _ in range(repeats):
+            for age, source in sources.items():
+                yield age, allocate(source, directory / age / "s")
+    for _ in range(repeats):
+        for age, source in sources.items():
+            yield age, open_node(source, directory)
+
+
+def measure(sources: dict[str, Path], directory: Path, options: Sequence[str], rounds: int) -> dict[str, Figures]:
     """Return the medians of each source. They take turns at going first."""
+    print("warming up", file=sys.stderr, flush=True)
+    list(one_round(sources, directory, options, repeats=1))
     values: dict[tuple[str, str], list[float]] = defaultdict(list)
-    ages = list(sources)
-    for number in range(rounds + 1):
-        print(f"round {number} of {rounds}" if number else "warming up", file=sys.stderr, flush=True)
-        for age in ages:
-            samples = list(restart_daemon(sources[age], directory / age, options))
-            samples += open_node(sources[age], directory / f"{age}-{number}")
-            if number:
-                for key, value in samples:
-                    values[age, key].append(value)
-        ages.reverse()
+    for number in range(1, rounds + 1):
+        print(f"round {number} of {rounds}", file=sys.stderr, flush=True)
+        sources = dict(reversed(sources.items()))
+        for age, figures in one_round(sources, directory, options, REPEATS):
+            for key, value in figures.items():
+                values[age, key].append(value)
     return {age: {key: round(statistics.median(values[age, key]), 1) for key in TITLES} for age in sources}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--against", default=RELEASE_0_7, metavar="COMMIT", help="the old code; release 0.7")
-    parser.add_argument("--rounds", type=int, default=7, metavar="N", help="for each of the two; 7")
+    parser.add_argument("--rounds", type=int, default=4, metavar="N", help="for each of the two; 4")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()
     if options.rounds < 1:
