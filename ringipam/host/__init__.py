@@ -8,9 +8,11 @@ API, and leaves them in the reverse order. A feature runs its tasks with `upkeep
 It may also define `for_this_host(config)`, which returns the configuration with what the feature decides at a start.
 """
 
+__lazy_modules__ = ["ringipam.server.callers"]  # `open_node` has no API, and a server loads it at its start
+
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -94,8 +96,6 @@ class Host:
         """The requests of the API that only a daemon answers, with their handlers."""
         self.routes: list[Route] = []
         """Further routes of the API, whose answers are not JSON."""
-        self.api_hooks = Hooks()
-        """Admit further callers to the API, and record requests."""
         self.log = log
         """The latest lines of the daemon's log."""
         self.published_routes: list[Callable[[], list[tuple[Cidr, str]]]] = []
@@ -121,6 +121,11 @@ class Host:
         """Called with the new configuration after SIGHUP."""
         self.before_stop: list[Callable[[], Awaitable[None]]] = []
         """Called when the daemon stops, while the node still answers."""
+
+    @cached_property
+    def api_hooks(self) -> Hooks:
+        """Admit further callers to the API, and record requests."""
+        return Hooks()
 
 
 @asynccontextmanager

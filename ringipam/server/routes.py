@@ -1,5 +1,7 @@
 """Finds the route for a method and path."""
 
+__lazy_modules__ = ["ringipam.server.http"]  # `open_node` needs no HTTP, and a server loads it at its start
+
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -30,7 +32,8 @@ class Arguments(Struct, frozen=True):
     body: bytes = b""
 
 
-Respond = Callable[[Asker, Arguments], Awaitable[Response]]
+type Respond = Callable[[Asker, Arguments], Awaitable[Response]]
+type Refuse = Callable[[RingIpamError], Response]
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +47,7 @@ class Route:
     """The name of the operation in metrics."""
     summary: str
     respond: Respond
-    refuse: Callable[[RingIpamError], Response]
+    refuse: Refuse
     """Formats an error as a response."""
     answers: Mapping[int, type | str]
     """The status codes of success, each with the type of its answer or a media type."""

@@ -64,8 +64,8 @@ def loaded_by(program: str, directory: Path) -> set[str]:
     return set(subprocess.check_output([sys.executable, "-c", program], cwd=directory, text=True, timeout=60).split())
 
 
-def test_a_node_without_credentials_loads_no_heavy_library(tmp_path: Path) -> None:
-    assert loaded_by(OPEN_NODE, tmp_path) & HEAVY == set()
+def test_a_node_without_credentials_loads_no_heavy_library_and_no_http(tmp_path: Path) -> None:
+    assert loaded_by(OPEN_NODE, tmp_path) & {*HEAVY, "httptools", "email"} == set()
 
 
 def test_a_host_with_an_unchanged_password_loads_no_heavy_library_even_for_its_metrics(tmp_path: Path) -> None:
