@@ -36,12 +36,15 @@ WHOLE_LISTS_MAX = 1_000
 """With more hosts, no host knows all members."""
 TOKENS_MAX = 1_000
 CHANGES = 10
-LINKING_S = 10
-"""The time in which all links are made, and the spare links are closed."""
+LINKING_S = 20
+"""The time in which all links are made, the spare links are closed, and the hosts become calm."""
 REST_S = 6
 LIMIT_MS = 60_000
 QUIET_MS = 3_000
-"""The time after a change has reached all hosts in which the last messages about it are sent."""
+"""The time after a change has reached all hosts in which the last messages about it are sent.
+
+The change wakes the hosts. So its cost is counted for longer, until they are calm again.
+"""
 STEP_MS = 100
 SAMPLE = 20
 """One message of each kind in this many is encoded to estimate their size."""
@@ -164,7 +167,7 @@ class Spread:
                 raise RuntimeError(f"{found.peers - len(arrivals.at_ms)} of {found.peers} hosts do not know: {request}")
             world.run_for(STEP_MS)
         assert isinstance(request.answer, Leased), request
-        world.run_for(QUIET_MS)
+        world.run_for(QUIET_MS + world.hosts[owner].settings.awake_ms)
         found.told.append(self._spread_times())
         self._say(f"change {number + 1} of {changes}: {found.told[-1]}")
         return self._traffic.count_anew(), world.loop.now - since

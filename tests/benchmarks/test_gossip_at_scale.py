@@ -98,7 +98,7 @@ def test_a_change_that_a_simulated_host_makes_is_followed_to_the_last_one() -> N
 
     assert len(system.told) == 2
     assert all(0 < times.half_rounds <= times.most_rounds <= times.all_rounds for times in system.told)
-    assert system.rest_bytes_s > 0
+    assert 0 < system.rest_messages_s < 1, "the hosts were calm"
     assert system.change_messages > 1, "everybody was told"
     assert system.whole_lists
 
