@@ -4,6 +4,9 @@ Requests for the same range share a search. A search asks one donor at a time, c
 donor that is silent, or refuses only for now (`TEMPORARY`), is asked again later. A *prefetch* is a search that no
 request waits for.
 
+Once many donors have refused, the search asks several at a time. In a large ring each question passes relays, so asking
+all owners in turn would take many seconds.
+
 An error for lack of space must be true. So a donor counts as exhausted for a request only if it was asked after that
 request came, and has gained no part of the range since (safety.md S17).
 """
@@ -31,6 +34,10 @@ PREFETCH_PAUSE_MS = 10_000
 """Pause after a prefetch that found no space."""
 ASKED_AT_ONCE = 3
 """How many donors are asked for free addresses before a request gets a resting address. One donor may be down."""
+SCARCE_AFTER = 16
+"""After so many refusals, space is scarce."""
+ASKED_IF_SCARCE = 8
+"""How many donors are asked together then. So few have anything left that two of them seldom grant."""
 BLOCKS_TRIED_MAX = 16
 """How many blocks of other hosts are asked for by address, before their owners are asked for any block."""
 SHARE_MIN = 64
@@ -73,7 +80,8 @@ class _Search:
     want: int
     """How many addresses to ask for."""
     waiters: list[Waiter] = field(default_factory=list)
-    asked: Exchange[Grant | Denied] | None = None
+    asked: dict[str, Exchange[Grant | Denied]] = field(default_factory=dict)
+    """The open requests, by donor."""
     retry_ms: dict[str, int] = field(default_factory=dict)
     """When to ask a donor again that did not answer, or refused for now."""
     prefetch_ms: int = 0
@@ -99,7 +107,7 @@ def range_fingerprint(ring: Ring, wanted: Range, number: int) -> bytes:
 
 
 class Searches(Part):
-    """All searches. A search asks one donor at a time, so `prefetch_at_once` starts a search for each donor."""
+    """All searches. A prefetch asks one donor at a time, so `prefetch_at_once` starts a search for each donor."""
 
     def __init__(self, state: State, router: Router) -> None:
         super().__init__(state)
@@ -138,7 +146,9 @@ class Searches(Part):
         search.waiters.remove(waiter)
         search.paused_until_ms = 0
         if not search.waiters:
-            self._exchanges.cancel(self._searches.pop(waiter.key).asked)
+            del self._searches[waiter.key]
+            for exchange in search.asked.values():
+                self._exchanges.cancel(exchange)
 
     def prefetch(self, wanted: Range, want: int, granted: Callable[[], object] | None = None) -> None:
         """Ask one donor for space that no user waits for yet, unless a donor has just refused."""
@@ -147,7 +157,7 @@ class Searches(Part):
         key = Key(wanted, exact=False, urgent=False)
         search = self._searches.setdefault(key, _Search(key, want))
         search.want = want
-        if search.asked is None and self.effects.now >= search.prefetch_ms:
+        if not search.asked and self.effects.now >= search.prefetch_ms:
             donor = self._choose(wanted, self._reachable_owners(wanted), want)
             if donor is None:
                 search.prefetch_ms = self.effects.now + PREFETCH_PAUSE_MS
@@ -182,7 +192,7 @@ class Searches(Part):
     def waiting_for(self, waiter: Waiter) -> str:
         """What a request waits for, as `status` shows it."""
         asked = self._searches[waiter.key].asked
-        return "a donor to become reachable" if asked is None else f"an answer of {name_of(asked.silent[0])}"
+        return f"an answer of {name_of(next(iter(asked)))}" if asked else "a donor to become reachable"
 
     # ── donors ───────────────────────────────────────────────────────────────────────────────────
 
@@ -259,14 +269,19 @@ class Searches(Part):
         return None
 
     def _advance(self, search: _Search) -> None:
-        """Ask the next donor that may give something to a waiter."""
-        if search.asked is not None or self.effects.now < search.paused_until_ms:
+        """Ask the next donors that may give something to a waiter."""
+        if search.asked or self.effects.now < search.paused_until_ms:
             return
         unmet = [waiter for waiter in search.waiters if not waiter.found]
         donors = {peer: None for waiter in unmet for peer in self.open_donors(waiter)}
         due = [peer for peer in donors if search.retry_ms.get(peer, 0) <= self.effects.now]
-        if (donor := self._choose(search.key.wanted, due, search.want)) is not None:
+        is_scarce = any(len(waiter.refused) >= SCARCE_AFTER for waiter in unmet)
+        for _ in range(ASKED_IF_SCARCE if is_scarce else 1):
+            if (donor := self._choose(search.key.wanted, due, search.want)) is None:
+                return
             self._ask(search, donor)
+            # Donors that refuse only for now are asked again and again, so that must not get more frequent.
+            due = [peer for peer in due if peer not in search.asked and peer not in search.retry_ms]
 
     def _ask(self, search: _Search, donor: str) -> None:
         (start, end), exact, urgent, is_named, _, block = search.key
@@ -286,7 +301,7 @@ class Searches(Part):
             added = is_named, knows_no_host_there, adopted, knows_no_pool, any_block
             return SpaceRequest(number, start, end, search.want, exact, urgent, timeout_ms, known, *added)
 
-        search.asked = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))
+        search.asked[donor] = self._exchanges.ask([donor], request, timeout_ms, partial(self._answered, search, donor))
 
     # ── answers ──────────────────────────────────────────────────────────────────────────────────
 
@@ -305,7 +320,7 @@ class Searches(Part):
         self._exchanges.answered(sender, denied)
 
     def _answered(self, search: _Search, donor: str, exchange: Exchange[Grant | Denied]) -> None:
-        search.asked = None
+        del search.asked[donor]
         match exchange.answers.get(donor):
             case None:
                 search.retry_ms[donor] = search.prefetch_ms = self.effects.now + self.settings.donor_ms
@@ -355,10 +370,10 @@ class Searches(Part):
         for key, search in list(self._searches.items()):
             if key.urgent:
                 self._advance(search)
-                if search.asked is not None:
+                if search.asked:
                     continue
                 for until_ms in (search.paused_until_ms, *search.retry_ms.values()):
                     if until_ms > self.effects.now:
                         self._timer.within(until_ms - self.effects.now)
-            elif search.asked is None and search.prefetch_ms <= self.effects.now:
+            elif not search.asked and search.prefetch_ms <= self.effects.now:
                 del self._searches[key]

@@ -4,9 +4,11 @@ from support.peers import B, C
 from support.solo import ME, Solo, ip, request
 
 from ringipam.api.leases import Allocate, AllocateAll, Leased
+from ringipam.core.ownership.search import ASKED_IF_SCARCE, SCARCE_AFTER
 from ringipam.core.wire.claims import Claim, Segment
 from ringipam.core.wire.gossip import Rumour
 from ringipam.core.wire.space import Denial, Denied, Grant, SpaceRequest
+from ringipam.errors import NoSpaceError
 from ringipam.model.address import parse_cidr
 
 
@@ -97,3 +99,65 @@ def test_s17_a_donor_that_has_not_heard_of_its_own_grant_yet_is_asked_again() ->
 
     second = [body for body in solo.sent_to(B) if isinstance(body, SpaceRequest)]
     assert second, "it owns sixteen, by what we know, and none by what it knows"
+
+
+class ManyOwners:
+    """A host that waits for an address, among 32 owners of eight addresses each."""
+
+    def __init__(self) -> None:
+        self.solo = Solo("10.0.0.0/24", init="observer")
+        self.starts = {f"h{number}.{number:012x}": ip("10.0.0.0") + 8 * number for number in range(32)}
+        for owner in self.starts:
+            self.solo.link(owner, cluster="thering")
+        shares = (Segment(start, start + 8, Claim(0, 1, owner, owner)) for owner, start in self.starts.items())
+        self.solo.receive(next(iter(self.starts)), Rumour(1, tuple(shares), ()))
+        self.open: dict[str, SpaceRequest] = {}
+        self.waiting = self.solo.ask(Allocate("c1", None, 5_000))
+        self.note_requests()
+
+    def note_requests(self) -> None:
+        self.open |= {peer: body for peer, body in self.solo.sent if isinstance(body, SpaceRequest) and body.urgent}
+
+    def refuse(self, reason: Denial = Denial.NO_SPACE) -> int:
+        """Refuse all open requests. Returns their number."""
+        asked, self.open = self.open, {}
+        for owner, question in asked.items():
+            assert self.waiting not in self.solo.answers
+            self.solo.receive(owner, Denied(question.number, reason, "", (), 8))
+            self.note_requests()
+        return len(asked)
+
+
+def test_after_many_refusals_several_owners_are_asked_together_and_no_space_still_needs_all_of_them() -> None:
+    ring = ManyOwners()
+
+    asked = [ring.refuse() for _ in range(SCARCE_AFTER + 2)]
+
+    assert asked == [1] * SCARCE_AFTER + [ASKED_IF_SCARCE] * 2
+    assert isinstance(ring.solo.answers[ring.waiting], NoSpaceError)
+
+
+def test_the_first_grant_serves_a_request_that_has_asked_several_owners() -> None:
+    ring = ManyOwners()
+    for _ in range(SCARCE_AFTER):
+        ring.refuse()
+    donor, question = ring.open.popitem()
+    address = ring.starts[donor] + 3
+
+    ring.solo.receive(donor, Grant(question.number, (Segment(address, address + 1, Claim(0, 2, ME, donor)),), ()))
+
+    answer = ring.solo.answers[ring.waiting]
+    assert isinstance(answer, Leased)
+    assert ip(str(answer.lease.address)) == address
+
+
+def test_owners_that_refuse_only_for_now_are_asked_again_one_at_a_time() -> None:
+    ring = ManyOwners()
+    for _ in range(SCARCE_AFTER + 2):
+        ring.refuse(Denial.NOT_YET)
+    assert not ring.open
+
+    ring.solo.wait(300)
+    ring.note_requests()
+
+    assert [ring.refuse(Denial.NOT_YET) for _ in range(3)] == [1, 1, 1]
