@@ -44,9 +44,13 @@ def test_the_reference_has_every_option_that_the_help_of_a_command_shows(monkeyp
 
     assert {"ringipam launch", "ringipam conflicts", "ringipam conflicts resolve"} <= {one.prog for one in commands}
     for command in commands:
-        section = sections[f"`{command.prog.removeprefix('ringipam ')}`"]
-        section = section.replace(cli_page.CONNECTION, sections["Connection options"])
-        assert _options(command.format_help()) - {"--help"} <= _options(section), command.prog
+        name = f"`{command.prog.removeprefix('ringipam ')}`"
+        options = _options(command.format_help()) - {"--help"}
+        shared = [sections[title] for title in ("JSON", "Connection options") if f"[{name}]" not in sections[title]]
+        shared_options = {option for text in shared for option in re.findall(r"`(--[\w-]+)", text)}
+
+        assert shared_options <= options, command.prog
+        assert options <= shared_options | _options(sections[name]), command.prog
 
 
 def _options(text: str) -> set[str]:

@@ -16,9 +16,9 @@ from ringipam.terminal.arguments import SOCKET, Parser, subcommands
 PAGE = Path(__file__).parents[1] / "cli.md"
 COMMAND = ".venv/bin/python docs/tools/cli_page.py"
 MARK = f"<!-- `{COMMAND}` writes the rest of this page from the help texts. -->\n"
-CONNECTION = "[CONNECTION …]"
-COMMON = ("`--json`", "`--yes`", "`--if-needed`", "`--timeout S`")
-"""Options that many commands have. The page explains each once, and again only where it means something else."""
+JSON = "`--json`"
+COMMON_MIN = 3
+"""If this many commands explain an option in the same words, the page explains it once for all of them."""
 
 Row = tuple[str, str]
 
@@ -42,18 +42,22 @@ def _blocks(root: argparse.ArgumentParser) -> Iterator[str]:
         for heading, names in help_groups().items()
     }
     commands = list(chain(*groups.values()))
-    common_rows = _common_rows(commands)
+    json_rows = [row for row in _rows(top["status"]) if row[0] == JSON]
+    global_rows = [json_rows, connection_rows]
+    common_rows = _common_rows(commands, global_rows)
     yield "## Commands"
     yield _table("task", [(heading, ", ".join(map(_link, group))) for heading, group in groups.items()])
     yield "Defaults are in parentheses. `ringipam --version` prints the version."
-    yield "### Common options"
-    yield "A command takes those that its synopsis names."
-    yield _table("option", common_rows)
+    yield "### JSON"
+    yield f"With {JSON}, a command prints JSON. {_all_except(commands, json_rows)} takes this option."
     yield "### Connection options"
-    yield f"`{CONNECTION}` in a synopsis stands for these options."
+    yield f"These options choose the daemon. {_all_except(commands, connection_rows)} takes them."
     yield _table("option", connection_rows)
+    yield "### Common options"
+    yield "A command takes each of these options if its synopsis names the option."
+    yield _table("option", common_rows)
     for command in commands:
-        yield from _section(command, common_rows, connection_rows)
+        yield from _section(command, _specific_rows(command, global_rows), common_rows)
 
 
 def _name(command: argparse.ArgumentParser) -> str:
@@ -64,24 +68,39 @@ def _link(command: argparse.ArgumentParser) -> str:
     return f"[`{_name(command)}`](#{_name(command).replace(' ', '-')})"
 
 
-def _common_rows(commands: list[argparse.ArgumentParser]) -> list[Row]:
+def _takes(command: argparse.ArgumentParser, rows: list[Row]) -> bool:
+    return set(rows) <= set(_rows(command))
+
+
+def _all_except(commands: list[argparse.ArgumentParser], rows: list[Row]) -> str:
+    *exceptions, last = [_link(command) for command in commands if not _takes(command, rows)]
+    return f"Every command except {', '.join(exceptions)} and {last}"
+
+
+def _specific_rows(command: argparse.ArgumentParser, global_rows: list[list[Row]]) -> list[Row]:
+    """Return a command's arguments, without the sets of options that nearly all commands take."""
+    taken = [row for rows in global_rows if _takes(command, rows) for row in rows]
+    return [row for row in _rows(command) if row not in taken]
+
+
+def _common_rows(commands: list[argparse.ArgumentParser], global_rows: list[list[Row]]) -> list[Row]:
     """Return each common option with the help text that most commands give it."""
-    rows = Counter(row for command in commands for row in _rows(command))
-    return [next(row for row, _ in rows.most_common() if row[0] == option) for option in COMMON]
+    counts = Counter(row for command in commands for row in _specific_rows(command, global_rows))
+    common: dict[str, str] = {}
+    for (argument, about), count in counts.most_common():
+        if argument.startswith("`--") and count >= COMMON_MIN:
+            common.setdefault(argument, about)
+    return list(common.items())
 
 
-def _section(command: argparse.ArgumentParser, common_rows: list[Row], connection_rows: list[Row]) -> Iterator[str]:
-    rows = _rows(command)
-    explained = [row for row in common_rows if row in rows]
-    shared = [f"[{option.strip('`')}]" for option, _ in explained]
-    if all(row in rows for row in connection_rows):
-        explained += connection_rows
-        shared.append(CONNECTION)
-    own = [action for action in _arguments(command) if _row(action) not in explained]
+def _section(command: argparse.ArgumentParser, rows: list[Row], common_rows: list[Row]) -> Iterator[str]:
+    shared = [f"[{option.strip('`')}]" for option, about in rows if (option, about) in common_rows]
+    own = [action for action in _arguments(command) if _row(action) in rows and _row(action) not in common_rows]
     about = _text(command.description)
     yield f"### `{_name(command)}`"
     yield f"{about[:1].upper()}{about[1:].removesuffix('.')}."
-    yield f"```\n{' '.join([command.prog, *_usage(own), *shared])}\n```"
+    if rows:
+        yield f"```\n{' '.join([command.prog, *_usage(own), *shared])}\n```"
     if own_rows := [_row(action) for action in own if action.help]:
         yield _table("argument", own_rows)
     if command.epilog:
