@@ -1,0 +1,35 @@
+"""Lets a lone request skip the turns of the event loop.
+
+A question to the node normally lets the other tasks run once, so that other callers can share its commit and no caller
+starves the node. A turn costs a process that has just woken up about as much as the core's step, and then nobody else is
+waiting. Only a caller that returns to the loop after each request may skip turns, as the server does.
+"""
+
+from contextvars import ContextVar
+from math import inf
+
+import trio
+
+LONE_S = 0.005
+"""A request is lone if no other one has begun for so long. It then skips turns for at most as long."""
+
+_skips_until_s = ContextVar("skips_until_s", default=-inf)
+
+
+class Arrivals:
+    """Notices which of a server's requests are lone."""
+
+    def __init__(self) -> None:
+        self._quiet_from_s = -inf
+
+    def note(self, now_s: float) -> None:
+        """Note that the current task begins a request. `now_s` is trio's time."""
+        is_lone = now_s > self._quiet_from_s
+        self._quiet_from_s = now_s + LONE_S
+        _skips_until_s.set(self._quiet_from_s if is_lone else -inf)
+
+
+def must_take_turn() -> bool:
+    """Return whether the current task has to let the other tasks run."""
+    until_s = _skips_until_s.get()
+    return until_s == -inf or trio.current_time() >= until_s
