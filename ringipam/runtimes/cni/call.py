@@ -50,13 +50,18 @@ class Call:
     shares_netns: bool
     """CNI_NETNS_OVERRIDE: the container may have the plugin's own network namespace."""
     stdin: bytes
-    addresses: frozenset[str]
-    """The addresses of the interfaces in CNI_NETNS, if the program could read them. For a DEL, it does so only if
-    CNI_IFNAME is not there. The main plugin then removes none of them."""
+    address_lists: str
+    """The kernel's lists of the addresses in CNI_NETNS, if the program could read them. For a DEL, it does so only if
+    CNI_IFNAME is not there. The main plugin then removes none of the addresses."""
     undoes_add: bool
     """The main plugin sends this DEL as its ADD has failed. It may leave the address on the interface."""
     is_stored: bool = False
     """This DEL is a tombstone, so its main plugin has ended. One from an old disk can be older than the last ADD."""
+
+    @property
+    def addresses(self) -> frozenset[str]:
+        """The addresses in `address_lists`. An ADD needs them only if the container has a lease already."""
+        return listed_addresses(self.address_lists)
 
 
 def parse_call(body: bytes) -> Call:
@@ -85,7 +90,7 @@ def parse_call(body: bytes) -> Call:
         variables["CNI_ARGS"],
         variables["CNI_NETNS_OVERRIDE"].lower() in ("1", "true"),
         stdin,
-        listed_addresses(variables["RINGIPAM_ADDRESSES"]),
+        variables["RINGIPAM_ADDRESSES"],
         bool(variables["RINGIPAM_FAILED_ADD"]),
     )
 
