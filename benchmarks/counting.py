@@ -2,7 +2,7 @@
 
 It runs one host with one caller, and counts in all threads. These things would make the count vary, so they are fixed:
 
-* The clocks stand still. So no timer runs between requests, and the disk counts as fast: commits run in trio's thread.
+* The clocks stand still during a request. So hardly a timer runs, and the disk counts as fast: commits run in trio's thread.
 * trio does not shuffle its tasks, and the garbage collector is off.
 * The daemon's client runs whenever the daemon would sleep. A request counts from one such moment to the next.
 * The range is one that no host has on an interface, so no other devices are searched for.
@@ -31,6 +31,8 @@ RANGE = "240.0.0.0/12"
 WARM_UP = 20
 """Allocations that do not count. After them, the store knows that the disk is fast."""
 SAMPLES = 9
+PAUSE_S = 0.006
+"""Before each request to the daemon, so that it is a lone one (ringipam/node/turns.py)."""
 VERBS = ("allocate", "lookup", "release", "claim")
 NETWORK = {"cniVersion": "1.0.0", "name": "bench", "type": "bridge", "ipam": {"type": "ringipam", "subnet": RANGE}}
 
@@ -141,6 +143,7 @@ def exchanged(
     instructions: Instructions, sock: socket.socket, request: bytes, verb: str = ""
 ) -> Generator[None, None, bytes]:
     """Send a request, and return the response. It counts if it has a `verb`."""
+    clock_s[0] += PAUSE_S
     sock.sendall(request)
     if verb:
         instructions.begin()

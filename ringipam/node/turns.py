@@ -1,8 +1,8 @@
 """Lets a lone request skip the turns of the event loop.
 
 A question to the node normally lets the other tasks run once, so that other callers can share its commit and no caller
-starves the node. A turn costs a process that has just woken up about as much as the core's step, and then nobody else is
-waiting. Only a caller that returns to the loop after each request may skip turns, as the server does.
+starves the node. But a turn is slow in a process that has just woken up, and nobody else is waiting then.
+Only a caller that returns to the loop after each request may skip turns, as the server does.
 """
 
 from contextvars import ContextVar

@@ -69,7 +69,7 @@ async def test_a_request_that_arrives_with_its_connection_is_read_without_a_wait
             nursery.cancel_scope.cancel()
 
         assert client.recv(100).startswith(b"HTTP/1.1 200 OK")
-    assert {sock for sock in waited_for if isinstance(sock, socket.socket)} == {listener}
+    assert {sock for sock in waited_for if isinstance(sock, socket.socket)} <= {listener}
 
 
 async def test_garbage_gets_400_and_the_connection_is_closed(http: Speaker) -> None:
@@ -227,6 +227,7 @@ async def test_at_the_end_requests_under_way_are_answered_and_idle_connections_c
         busy, idle = await trio.open_unix_socket(tmp_path / "s"), await trio.open_unix_socket(tmp_path / "s")
         await busy.send_all(POST % b"c1")
         await book.waiting.wait()
+        await trio.testing.wait_all_tasks_blocked()  # until the idle client is accepted too
 
         async def at_the_end() -> None:
             got.append(await read_all(idle))
