@@ -27,7 +27,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from benchmarks.commits import source_of
+from benchmarks.commits import LATEST_RELEASE, source_of
 from benchmarks.contender import resident_bytes
 from benchmarks.daemons import WAIT_S, process, wait_for
 from benchmarks.figures import Figures, shown
@@ -36,7 +36,7 @@ from ringipam import Client
 from ringipam.kernel.links import set_up
 from ringipam.kernel.netlink import Netlink
 
-RELEASE_0_7 = "fcde7811"
+
 REPEATS = 3
 """How often a round runs the command and the program."""
 TITLES = {
@@ -154,7 +154,7 @@ def measure(sources: dict[str, Path], directory: Path, options: Sequence[str], r
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--against", default=RELEASE_0_7, metavar="COMMIT", help="the old code; release 0.7")
+    parser.add_argument("--against", default=LATEST_RELEASE, metavar="COMMIT", help="the old code; the latest release")
     parser.add_argument("--rounds", type=int, default=4, metavar="N", help="for each of the two; 4")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()

@@ -18,9 +18,8 @@ from ringipam.kernel.shortage import SHORTAGES, refusal
 from ringipam.log import get_logger
 from ringipam.server import openapi, v1, weave
 from ringipam.server.callers import TRUSTED, Call, Caller, Hooks
-from ringipam.server.exposition import CONTENT_TYPE
 from ringipam.server.http import TEXT, Request, Response
-from ringipam.server.metrics import Metrics
+from ringipam.server.metrics import CONTENT_TYPE, Metrics
 from ringipam.server.questions import status_of
 from ringipam.server.routes import Arguments, Asker, NoRouteError, Respond, Route, Router
 

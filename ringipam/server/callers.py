@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from msgspec import Struct
+from prometheus_client import Metric
 
 from ringipam.api.request import Permission
 from ringipam.errors import RingIpamError
-from ringipam.server.exposition import Metric
 from ringipam.server.http import Request, Response
 from ringipam.server.routes import Asker, Route
 

@@ -146,7 +146,7 @@ async def test_the_figures_of_each_range_stand_side_by_side(http: Speaker) -> No
     for line in (
         'ringipam_addresses{range="10.32.0.0/12",state="owned"} 524288.0',
         'ringipam_addresses{range="10.32.0.0/12",state="free"} 524286.0',
-        'ringipam_range_free_addresses{range="10.32.0.0/12"} 1048570.0',
+        'ringipam_range_free_addresses{range="10.32.0.0/12"} 1.04857e+06',
         'ringipam_addresses{range="fd00:32::/64",state="owned"} 9.223372036854776e+18',
         'ringipam_range_free_addresses{range="fd00:32::/64"} 1.8446744073709552e+19',
     ):
