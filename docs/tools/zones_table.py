@@ -21,7 +21,7 @@ SOURCES = {
     "the project `web`": WEB,
     "the tenant `acme`": ACME,
     "the network `staging`": STAGING,
-    "what a host masquerades, as on an ordinary Docker network": MASQUERADED,
+    "a container or VM behind a host's NAT, as on an ordinary Docker network": MASQUERADED,
     "a machine outside the ranges": OUTSIDE,
 }
 TARGETS = {

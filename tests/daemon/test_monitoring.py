@@ -83,8 +83,8 @@ class Prometheus:
         return bool(found) and any(value != "NaN" for one in found["result"] for _, value in one["values"])
 
 
-def _block(kind: str) -> str:
-    return PAGE.partition(f"```{kind}\n")[2].partition("```")[0]
+def _block(page: str, kind: str) -> str:
+    return page.partition(f"```{kind}\n")[2].partition("```")[0]
 
 
 def _write_credentials(directory: Path) -> None:
@@ -106,11 +106,12 @@ def prometheus(daemon: Daemon, tmp_path: Path) -> Iterator[Prometheus]:
     """A Prometheus for `daemon`, which is not started yet."""
     target = f"127.0.0.1:{free_port()}"
     _write_credentials(tmp_path)
-    settings = _block("toml").replace("0.0.0.0:6785", target).replace("/etc/ringipam", str(tmp_path))
+    settings = _block((DOCS / "http.md").read_text(), "toml")
+    settings = settings.replace("0.0.0.0:6785", target).replace("/etc/ringipam", str(tmp_path))
     (tmp_path / "ringipam.toml").write_text(settings)
     daemon.iprange, daemon.options = "10.32.0.0/22", (*ALONE, "--config", str(tmp_path / "ringipam.toml"))
     daemon.program = (sys.executable, "-c", QUICK)
-    config = yaml.safe_load(_block("yaml"))
+    config = yaml.safe_load(_block(PAGE, "yaml"))
     config["scrape_configs"][0]["static_configs"] = [{"targets": [target]}]
     config["global"] = {"scrape_interval": "500ms", "evaluation_interval": "500ms"}
     (tmp_path / "prometheus.yml").write_text(yaml.safe_dump(config))
