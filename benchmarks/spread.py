@@ -43,7 +43,7 @@ LIMIT_MS = 60_000
 QUIET_MS = 3_000
 """The time after a change has reached all hosts in which the last messages about it are sent.
 
-The change wakes the hosts. So its cost is counted for longer, until they are calm again.
+A change can wake calm hosts. So its cost is counted for longer, until they are calm again.
 """
 STEP_MS = 100
 SAMPLE = 20
