@@ -19,13 +19,13 @@ class HangupWatch:
         self._epoll = select.epoll()
         self._gone: dict[int, Callable[[], None]] = {}
 
-    def watch(self, sock: socket.socket, gone: Callable[[], None]) -> None:
+    def watch(self, sock: socket.socket, gone: Callable[[], None], *, is_tcp: bool) -> None:
         """Call `gone` when the client disconnects, until `unwatch`.
 
         A client on the unix socket may close its sending side and wait for the answer. Over TCP this counts as a
         disconnect, because the two cannot be distinguished.
         """
-        events = select.EPOLLHUP if sock.family == socket.AF_UNIX else select.EPOLLRDHUP
+        events = select.EPOLLRDHUP if is_tcp else select.EPOLLHUP
         self._gone[sock.fileno()] = gone
         self._epoll.register(sock.fileno(), events | select.EPOLLONESHOT)
 
@@ -46,5 +46,5 @@ class HangupWatch:
                 gone()
 
     def close(self) -> None:
-        """Call this after the last connection has ended: one that was just accepted begins even if it is cancelled."""
+        """Call this after the last connection has ended."""
         self._epoll.close()
