@@ -2,7 +2,7 @@
 
 It runs one host with one caller, and counts in all threads. These things would make the count vary, so they are fixed:
 
-* The clocks stand still during a request. So hardly a timer runs, and the disk counts as fast: commits run in trio's thread.
+* The clocks stand still during a request. So no timer runs, and the disk counts as fast: commits run in trio's thread.
 * trio does not shuffle its tasks, and the garbage collector is off.
 * The daemon's client runs whenever the daemon would sleep. A request counts from one such moment to the next.
 * The range is one that no host has on an interface, so no other devices are searched for.

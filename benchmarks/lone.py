@@ -1,8 +1,8 @@
 """Measures a lone request: one host, 10 allocations a second, each over a new connection, as container runtimes ask.
 
-    python -m benchmarks.lone [--against COMMIT] [--requests N] [--json]
+    python -m benchmarks.lone [--against COMMIT] [--requests N] [--settle SECONDS] [--json]
 
-It takes about 70 seconds. Between two requests a server sleeps and its caches go cold, so a request takes several times
+It takes three minutes. Between two requests a server sleeps and its caches go cold, so a request takes several times
 as long as in a loop. The contenders are the working tree, the latest release, etcd, a bare server and host-local.
 
 * "HTTP" is `POST /v1/leases`, and "Weave" is `POST /ip/ID`.
@@ -14,6 +14,7 @@ as long as in a loop. The contenders are the working tree, the latest release, e
   shuffled, so other load on the machine hits all alike.
 * The CPU time is that of all threads of the server during the whole run, divided by the requests. So it includes what
   the server does at rest.
+* The servers first rest for two minutes, in which the kernel merges their memory into huge pages, one after another.
 * If the disk stalls during the run, a daemon commits in its thread for the next minute (docs/design/node.md).
 * host-local reads a file for each address in use. Its address is released after each ADD, so it is at its fastest.
 * The daemons run on loopback, without routes and without container engines.
@@ -181,6 +182,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--against", default=LATEST_RELEASE, metavar="COMMIT", help="the old code; the latest release")
     parser.add_argument("--requests", type=int, default=600, metavar="N", help="for each contender; 600")
+    parser.add_argument("--settle", type=float, default=120, metavar="SECONDS", help="of rest at first; 120")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()
     if options.requests < 1:
@@ -190,6 +192,8 @@ def main() -> None:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ringipam-")))
         print("starting the servers", file=sys.stderr, flush=True)
         contenders, skipped = start(stack, directory, old)
+        print(f"resting for {options.settle:.0f} s", file=sys.stderr, flush=True)
+        time.sleep(options.settle)
         gc.disable()  # the time of a collection would be attributed to a server
         figures = measure(contenders, options.requests)
     ratios = ratios_of(figures)

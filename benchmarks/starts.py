@@ -36,7 +36,6 @@ from ringipam import Client
 from ringipam.kernel.links import set_up
 from ringipam.kernel.netlink import Netlink
 
-
 REPEATS = 3
 """How often a round runs the command and the program."""
 TITLES = {
