@@ -82,8 +82,8 @@ def next_release(package: Path, directory: Path) -> Path:
     tree = directory / "next"
     version = f"{VERSION}.1"
     run("dpkg-deb", "--raw-extract", package, tree)
-    for path in (tree / "DEBIAN/control", *tree.glob("**/ringipam-*.dist-info/METADATA")):
-        path.write_text(path.read_text().replace(f"\nVersion: {VERSION}\n", f"\nVersion: {version}\n"))
+    for path in (tree / "DEBIAN/control", *tree.glob("**/ringipam/version.py")):
+        path.write_text(path.read_text().replace(VERSION, version))
     run("dpkg-deb", "--build", "-Znone", tree, directory / "next.deb")
     shutil.rmtree(tree)
     return directory / "next.deb"
