@@ -16,7 +16,7 @@ from ringipam.api.request import OPERATIONS
 from ringipam.cli import build_parser
 
 ROOT = Path(__file__).parents[1]
-WORDS_MAX = 117_000
+WORDS_MAX = 100_000
 
 
 def test_the_readme_and_the_manual_are_within_their_budget_of_words() -> None:
