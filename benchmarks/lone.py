@@ -1,6 +1,6 @@
 """Measures a lone request: one host, 10 allocations a second, each over a new connection, as container runtimes ask.
 
-    python -m benchmarks.lone [--against COMMIT] [--requests N] [--settle SECONDS] [--json]
+    python -m benchmarks.lone [--against COMMIT] [--requests N] [--warm-up N] [--json]
 
 It takes three minutes. Between two requests a server sleeps and its caches go cold, so a request takes several times
 as long as in a loop. The contenders are the working tree, the latest release, etcd, a bare server and host-local.
@@ -14,7 +14,7 @@ as long as in a loop. The contenders are the working tree, the latest release, e
   shuffled, so other load on the machine hits all alike.
 * The CPU time is that of all threads of the server during the whole run, divided by the requests. So it includes what
   the server does at rest.
-* The servers first rest for two minutes, in which the kernel merges their memory into huge pages, one after another.
+* The first two minutes do not count. Meanwhile the kernel merges the daemons' memory into huge pages, one by one.
 * If the disk stalls during the run, a daemon commits in its thread for the next minute (docs/design/node.md).
 * host-local reads a file for each address in use. Its address is released after each ADD, so it is at its fastest.
 * The daemons run on loopback, without routes and without container engines.
@@ -45,8 +45,6 @@ from benchmarks.worker import ROOT
 from ringipam import Client
 
 PERIOD_S = 0.1
-WARM_UP = 20
-"""Requests that do not count. They load the code, and show a daemon how fast its disk is."""
 PROGRESS = 100
 """A line of progress is printed after this many requests."""
 APART = ("--routes", "off", "--watch", "none", "--docker-api", "none")
@@ -155,12 +153,12 @@ def take_turns(contenders: Mapping[str, Contender], numbers: range) -> dict[str,
     return times
 
 
-def measure(contenders: Mapping[str, Contender], requests: int) -> dict[str, Figures]:
-    print("warming up", file=sys.stderr, flush=True)
-    take_turns(contenders, range(WARM_UP))
+def measure(contenders: Mapping[str, Contender], warm_up: int, requests: int) -> dict[str, Figures]:
+    print(f"warming up for {warm_up * PERIOD_S:.0f} s", file=sys.stderr, flush=True)
+    take_turns(contenders, range(warm_up))
     print(f"measuring for {requests * PERIOD_S:.0f} s", file=sys.stderr, flush=True)
     before_s = {name: contender.cpu_s() for name, contender in contenders.items()}
-    times = take_turns(contenders, range(WARM_UP, WARM_UP + requests))
+    times = take_turns(contenders, range(warm_up, warm_up + requests))
     figures = {}
     for name, contender in contenders.items():
         figures[name] = {f"{rank}_ms": value for rank, value in percentiles(times[name]).items()}
@@ -182,7 +180,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--against", default=LATEST_RELEASE, metavar="COMMIT", help="the old code; the latest release")
     parser.add_argument("--requests", type=int, default=600, metavar="N", help="for each contender; 600")
-    parser.add_argument("--settle", type=float, default=120, metavar="SECONDS", help="of rest at first; 120")
+    parser.add_argument("--warm-up", type=int, default=1200, metavar="N", help="requests that do not count; 1200")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()
     if options.requests < 1:
@@ -192,10 +190,8 @@ def main() -> None:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ringipam-")))
         print("starting the servers", file=sys.stderr, flush=True)
         contenders, skipped = start(stack, directory, old)
-        print(f"resting for {options.settle:.0f} s", file=sys.stderr, flush=True)
-        time.sleep(options.settle)
         gc.disable()  # the time of a collection would be attributed to a server
-        figures = measure(contenders, options.requests)
+        figures = measure(contenders, options.warm_up, options.requests)
     ratios = ratios_of(figures)
     versions = {"old": options.against}
     if "etcd" in figures:

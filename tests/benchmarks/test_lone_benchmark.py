@@ -18,7 +18,7 @@ pytestmark = pytest.mark.long
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="needs the repository")
 def test_each_contender_is_measured_or_named_as_missing() -> None:
     command = [sys.executable, "-m", "benchmarks.lone", "--against", "HEAD", "--json"]
-    command += ["--requests", "3", "--settle", "0"]
+    command += ["--requests", "3", "--warm-up", "2"]
     environment = os.environ | {"CNI_PATH": "/nowhere"}
 
     done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=120)
