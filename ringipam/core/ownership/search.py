@@ -1,11 +1,11 @@
 """Finds space on other hosts: which donor to ask, in what order, and when to stop.
 
-Requests for the same range share a search. A search asks one donor at a time, chosen at random by its free space. A
-donor that is silent, or refuses only for now (`TEMPORARY`), is asked again later. A *prefetch* is a search that no
-request waits for.
+Requests for the same range share a search. A search first asks one donor at a time, chosen at random by its free
+space. A donor that is silent, or refuses only for now (`TEMPORARY`), is asked again later. A *prefetch* is a search
+that no request waits for.
 
-Once many donors have refused, the search asks several at a time. In a large ring each question passes relays, so asking
-all owners in turn would take many seconds.
+Once many donors have had no space, the search asks several at a time. In a large ring each question passes relays, so
+asking all owners in turn would take many seconds. If two of them grant, the host keeps the surplus for later requests.
 
 An error for lack of space must be true. So a donor counts as exhausted for a request only if it was asked after that
 request came, and has gained no part of the range since (safety.md S17).
@@ -35,7 +35,7 @@ PREFETCH_PAUSE_MS = 10_000
 ASKED_AT_ONCE = 3
 """How many donors are asked for free addresses before a request gets a resting address. One donor may be down."""
 SCARCE_AFTER = 16
-"""After so many refusals, space is scarce."""
+"""Space is scarce once so many donors have had nothing to give."""
 ASKED_IF_SCARCE = 8
 """How many donors are asked together then. So few have anything left that two of them seldom grant."""
 BLOCKS_TRIED_MAX = 16
@@ -44,6 +44,8 @@ SHARE_MIN = 64
 """The smallest share. A request for a share goes to a donor that can give it in one piece, if there is such a donor."""
 TEMPORARY = (Denial.NO_WITNESS, Denial.NOT_YET, Denial.RESTING)
 """Refusals after which the donor is asked again."""
+NOTHING_TO_GIVE = (Denial.NO_SPACE, Denial.NOT_AVAILABLE, Denial.RESTING)
+"""The other refusals say nothing about the donor's space."""
 
 
 class Key(NamedTuple):
@@ -72,6 +74,9 @@ class Waiter:
     refused: dict[str, Denied] = field(default_factory=dict)
     found: bool = False
     """An address is free here, but the request still waits for another address."""
+
+    def finds_space_scarce(self) -> bool:
+        return sum(denied.reason in NOTHING_TO_GIVE for denied in self.refused.values()) >= SCARCE_AFTER
 
 
 @dataclass(slots=True)
@@ -275,12 +280,12 @@ class Searches(Part):
         unmet = [waiter for waiter in search.waiters if not waiter.found]
         donors = {peer: None for waiter in unmet for peer in self.open_donors(waiter)}
         due = [peer for peer in donors if search.retry_ms.get(peer, 0) <= self.effects.now]
-        is_scarce = any(len(waiter.refused) >= SCARCE_AFTER for waiter in unmet)
+        is_scarce = any(waiter.finds_space_scarce() for waiter in unmet)
         for _ in range(ASKED_IF_SCARCE if is_scarce else 1):
             if (donor := self._choose(search.key.wanted, due, search.want)) is None:
                 return
             self._ask(search, donor)
-            # Donors that refuse only for now are asked again and again, so that must not get more frequent.
+            # Donors that are asked again take turns, so that these repeated requests stay rare.
             due = [peer for peer in due if peer not in search.asked and peer not in search.retry_ms]
 
     def _ask(self, search: _Search, donor: str) -> None:

@@ -127,6 +127,13 @@ class ManyOwners:
             self.note_requests()
         return len(asked)
 
+    def grant(self) -> int:
+        """Answer an open request with one address, and return that address."""
+        donor, question = self.open.popitem()
+        address = self.starts[donor] + 3
+        self.solo.receive(donor, Grant(question.number, (Segment(address, address + 1, Claim(0, 2, ME, donor)),), ()))
+        return address
+
 
 def test_after_many_refusals_several_owners_are_asked_together_and_no_space_still_needs_all_of_them() -> None:
     ring = ManyOwners()
@@ -141,10 +148,8 @@ def test_the_first_grant_serves_a_request_that_has_asked_several_owners() -> Non
     ring = ManyOwners()
     for _ in range(SCARCE_AFTER):
         ring.refuse()
-    donor, question = ring.open.popitem()
-    address = ring.starts[donor] + 3
 
-    ring.solo.receive(donor, Grant(question.number, (Segment(address, address + 1, Claim(0, 2, ME, donor)),), ()))
+    address = ring.grant()
 
     answer = ring.solo.answers[ring.waiting]
     assert isinstance(answer, Leased)
@@ -154,10 +159,32 @@ def test_the_first_grant_serves_a_request_that_has_asked_several_owners() -> Non
 def test_owners_that_refuse_only_for_now_are_asked_again_one_at_a_time() -> None:
     ring = ManyOwners()
     for _ in range(SCARCE_AFTER + 2):
-        ring.refuse(Denial.NOT_YET)
+        ring.refuse(Denial.RESTING)
     assert not ring.open
 
     ring.solo.wait(300)
     ring.note_requests()
 
-    assert [ring.refuse(Denial.NOT_YET) for _ in range(3)] == [1, 1, 1]
+    assert [ring.refuse(Denial.RESTING) for _ in range(3)] == [1, 1, 1]
+
+
+def test_owners_that_are_not_ready_do_not_make_space_count_as_scarce() -> None:
+    ring = ManyOwners()
+
+    asked = [ring.refuse(Denial.NOT_YET) for _ in range(SCARCE_AFTER + 2)]
+
+    assert set(asked) == {1}
+
+
+def test_a_second_grant_is_kept_and_no_owner_is_asked_again_once_the_request_is_served() -> None:
+    ring = ManyOwners()
+    for _ in range(SCARCE_AFTER):
+        ring.refuse()
+
+    granted = [ring.grant(), ring.grant()]
+    ring.open.clear()
+    ring.solo.wait(2 * ring.solo.settings.donor_ms)
+    ring.note_requests()
+
+    assert sorted(span.start for span in ring.solo.peer.possessed()) == sorted(granted)
+    assert not ring.open
