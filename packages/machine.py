@@ -5,6 +5,7 @@ machines can start from one.
 """
 
 import os
+import py_compile
 import shutil
 import signal
 import subprocess
@@ -82,8 +83,10 @@ def next_release(package: Path, directory: Path) -> Path:
     tree = directory / "next"
     version = f"{VERSION}.1"
     run("dpkg-deb", "--raw-extract", package, tree)
-    for path in (tree / "DEBIAN/control", *tree.glob("**/ringipam/version.py")):
+    (module,) = tree.glob("**/ringipam/version.py")
+    for path in (tree / "DEBIAN/control", module):
         path.write_text(path.read_text().replace(VERSION, version))
+    py_compile.compile(str(module), doraise=True, invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH)
     run("dpkg-deb", "--build", "-Znone", tree, directory / "next.deb")
     shutil.rmtree(tree)
     return directory / "next.deb"
