@@ -36,6 +36,7 @@ from pathlib import Path
 
 from benchmarks import cni, lean
 from benchmarks.commits import LATEST_RELEASE, source_of
+from benchmarks.contender import cpu_s
 from benchmarks.daemons import process, wait_for
 from benchmarks.execs import execute
 from benchmarks.figures import Figures, percentiles, shown
@@ -65,8 +66,7 @@ class Contender:
     """The processes whose CPU time is measured."""
 
     def cpu_s(self) -> float:
-        """Read the servers' CPU clocks (clock_getcpuclockid(3)). The ticks in /proc are too coarse for a short run."""
-        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.servers)
+        return sum(map(cpu_s, self.servers))
 
 
 def by_http(connect: Callable[[], socket.socket], encode: lean.Encode, must_hold: bytes, container: str) -> float:
@@ -183,8 +183,8 @@ def main() -> None:
     parser.add_argument("--warm-up", type=int, default=1200, metavar="N", help="requests that do not count; 1200")
     parser.add_argument("--json", action="store_true", help="machine-readable")
     options = parser.parse_args()
-    if options.requests < 1:
-        parser.error("it takes at least one request")
+    if options.requests < 1 or options.warm_up < 0:
+        parser.error("it takes at least one request, and no negative warm-up")
     with ExitStack() as stack:
         old = stack.enter_context(source_of(options.against))
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ringipam-")))

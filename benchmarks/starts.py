@@ -28,7 +28,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from benchmarks.commits import LATEST_RELEASE, source_of
-from benchmarks.contender import resident_bytes
+from benchmarks.contender import cpu_s, resident_bytes
 from benchmarks.daemons import WAIT_S, process, wait_for
 from benchmarks.figures import Figures, shown
 from benchmarks.worker import ROOT
@@ -102,9 +102,9 @@ def start_daemon(stack: ExitStack, source: Path, directory: Path, options: Seque
     with Client(directory / "s") as client:
         wait_for(client)
         took_s = time.monotonic() - began_s
-        cpu_s = time.clock_gettime(~daemon.pid << 3 | 2)  # clock_getcpuclockid(3)
+        used_s = cpu_s(daemon.pid)
         client.metrics()
-    return {"daemon_mib": resident_bytes(daemon.pid) / 2**20, "daemon_ms": took_s * 1e3, "daemon_cpu_ms": cpu_s * 1e3}
+    return {"daemon_mib": resident_bytes(daemon.pid) / 2**20, "daemon_ms": took_s * 1e3, "daemon_cpu_ms": used_s * 1e3}
 
 
 def allocate(source: Path, socket: Path) -> Figures:
@@ -118,8 +118,8 @@ def allocate(source: Path, socket: Path) -> Figures:
 def open_node(source: Path, directory: Path) -> Figures:
     data = tempfile.mkdtemp(dir=directory)
     began_s = time.monotonic()
-    leased_s, cpu_s = map(float, python(source, "-c", PROGRAM, data).split())
-    return {"open_node_ms": (leased_s - began_s) * 1e3, "open_node_cpu_ms": cpu_s * 1e3}
+    leased_s, used_s = map(float, python(source, "-c", PROGRAM, data).split())
+    return {"open_node_ms": (leased_s - began_s) * 1e3, "open_node_cpu_ms": used_s * 1e3}
 
 
 def one_round(

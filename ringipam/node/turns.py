@@ -11,7 +11,7 @@ from math import inf
 import trio
 
 LONE_S = 0.005
-"""A request is lone if no other one has begun for so long. It then skips turns for at most as long."""
+"""A request is lone if no other request has begun in this time. It skips turns only during its first `LONE_S`."""
 
 _skips_until_s = ContextVar("skips_until_s", default=-inf)
 
@@ -22,8 +22,8 @@ class Arrivals:
     def __init__(self) -> None:
         self._quiet_from_s = -inf
 
-    def note(self, now_s: float) -> None:
-        """Note that the current task begins a request. `now_s` is trio's time."""
+    def begin_request(self, now_s: float) -> None:
+        """Let the current task skip turns if its new request is lone. `now_s` is trio's time."""
         is_lone = now_s > self._quiet_from_s
         self._quiet_from_s = now_s + LONE_S
         _skips_until_s.set(self._quiet_from_s if is_lone else -inf)

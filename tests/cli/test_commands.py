@@ -325,6 +325,7 @@ def test_a_reader_that_has_seen_enough_is_no_error(book: FakeNode) -> None:
 
 def test_a_command_imports_nothing_that_only_the_daemon_needs(book: FakeNode) -> None:
     heavy = {"trio", "cryptography", "msgpack", "sortedcontainers", "asyncio", "logging", "ringipam.model.config"}
+    heavy |= {"prometheus_client"}
     program = f"import sys; from ringipam.cli import main; print(main(['lookup', 'c9']), *{heavy} & set(sys.modules))"
 
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)

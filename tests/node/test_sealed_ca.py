@@ -66,7 +66,7 @@ def test_the_file_of_another_password_makes_the_node_trust_nobody_else(tmp_path:
     stranger = start(tmp_path / "b", "theirs")
     planted = kept(tmp_path / "b")
     if has_our_seal:
-        end = len(tls.COPY) + 2 * tls.SEAL_SIZE
+        end = len(tls.SEALED_CA_PREFIX) + 2 * tls.SEAL_SIZE
         planted = kept(tmp_path / "a")[:end] + planted[end:]
     (tmp_path / "a/tls/node.pem").write_bytes(planted)
 
@@ -77,7 +77,10 @@ def test_the_file_of_another_password_makes_the_node_trust_nobody_else(tmp_path:
     assert tls.refusal_reason((pair[0], stranger[1])) is not None
 
 
-@pytest.mark.parametrize("line", [b"", tls.COPY + b"\n", tls.COPY + b"00\n", tls.COPY + b"\xff no digits\n"])
+@pytest.mark.parametrize(
+    "line",
+    [b"", tls.SEALED_CA_PREFIX + b"\n", tls.SEALED_CA_PREFIX + b"00\n", tls.SEALED_CA_PREFIX + b"\xff no digits\n"],
+)
 def test_a_missing_or_damaged_copy_is_made_again_and_the_certificate_stays(tmp_path: Path, line: bytes) -> None:
     start(tmp_path, "ours")
     whole = kept(tmp_path)

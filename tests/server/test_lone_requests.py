@@ -145,7 +145,7 @@ async def test_waiting_requests_keep_nobody_out_and_leave_no_tasks_behind(tmp_pa
             may_answer.set()
             await wait_all_tasks_blocked()
 
-        assert len(tasks.child_tasks) == at_rest + 1, "one task stays as the spare one"
+        assert len(tasks.child_tasks) == at_rest + 1, "one task stays parked"
 
 
 @pytest.mark.parametrize("served_before", [0, 1, 2])

@@ -1,7 +1,5 @@
 """Asks the API server for Nodes, tells the core the answers, and starts the removals that the core has decided."""
 
-__lazy_modules__ = ["ringipam.features.nodes.apiserver"]  # loaded at the start, if an option needs it
-
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
