@@ -32,10 +32,10 @@ START_S = 1.0
 """How long the first table waits for what the routes know."""
 
 
-def _version_of_ring(peer: Peer) -> object:
+def _version_of_ring(peer: Peer, *, with_networks: bool) -> object:
     state = peer.state
-    projects = told_version(state, DOCKER_NETWORKS), peer.shared.changes((NETWORKS.prefix,))
-    return state.ranges.all, version_of_hosts(peer), projects
+    networks = peer.shared.changes((NETWORKS.prefix,)) if with_networks else None
+    return state.ranges.all, version_of_hosts(peer), told_version(state, DOCKER_NETWORKS), networks
 
 
 def _projects_outside_networks(zones: Zones) -> list[Range]:
@@ -53,6 +53,7 @@ class Observer:
         self.has_guests = False
         self._bridges: list[str] = []
         self._zones = CurrentZones()
+        self._has_projects = False
         self._plan: TablePlan | None = None
         self._planned_for: object = None
 
@@ -63,14 +64,23 @@ class Observer:
             raise OSError("its disk fails")
         return self._plan
 
+    def version(self, peer: Peer) -> object:
+        """Return a value that changes when the ring may have changed the last plan.
+
+        Each look runs `nft`. A network only takes subnets from the projects, so without those it is no reason for one.
+        """
+        return _version_of_ring(peer, with_networks=self._has_projects)
+
     def _update(self, peer: Peer) -> None:
         host = self._host
         routing = host.routing or Routing()
         note = self._forwarding.note
         of_host = host.node.ranges, routing, self._bridges, host.engines.bridges, note, self.has_guests
-        inputs = peer.state, _version_of_ring(peer), of_host
+        inputs = peer.state, _version_of_ring(peer, with_networks=True), of_host
         if inputs != self._planned_for:
             self._planned_for = inputs
+            zones = self._zones(peer.state)
+            self._has_projects = bool(zones.projects)
             self._plan = TablePlan(
                 ranges=host.node.ranges,
                 unrouted=routing.unrouted,
@@ -78,7 +88,7 @@ class Observer:
                 own_server=parse_address(host.dns.address) if host.dns else None,
                 name_servers=[parse_address(text) for pool in peer.planned.pools.special.values() for text in pool.dns],
                 bridges=[name for name in self._bridges if name not in routing.uplinks],
-                projects=_projects_outside_networks(self._zones(peer.state)),
+                projects=_projects_outside_networks(zones),
                 engine_bridges=[name for name in host.engines.bridges if name not in routing.uplinks],
                 cards=note.cards,
                 pod_bridges=note.pod_bridges,
@@ -170,7 +180,7 @@ class TableMaintainer:
     async def keep(self) -> None:
         """Look after each change of the ring, the routes, the bridges or nftables, until cancelled."""
         await self.is_wanted.wait()
-        news = self._host.node.watch(_version_of_ring)
+        news = self._host.node.watch(self._observer.version)
         self._host.engines.on_change.append(news.wake)
         self._host.on_routing.append(news.wake)
 
