@@ -48,7 +48,7 @@ def upgrade(machine: Machine, package: str) -> float:
 def measure(directory: Path, base: Path | None, rounds: int, leases: int) -> list[float]:
     if base is None:
         system.bootstrap(base := directory / "base")
-        add_packages(base, "systemd")
+        add_packages(base, "systemd", "ca-certificates")
     package = deb.build(wheels.build(this_architecture(), directory), this_architecture(), directory)
     with booted(base.absolute(), directory) as machine:
         older = machine.receive(package)
