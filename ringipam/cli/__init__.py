@@ -12,7 +12,7 @@ from typing import NoReturn, override
 
 from ringipam.errors import DaemonUnreachableError, NotReadyError, RingIpamError, StoreError
 from ringipam.features import FEATURES
-from ringipam.terminal import progress
+from ringipam.terminal import INTERRUPTED, progress
 from ringipam.terminal.arguments import Parser, subcommands
 from ringipam.terminal.output import print_change, print_error, shows_everything, warn
 from ringipam.version import __version__
@@ -75,7 +75,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         doubt = "; the command may not have finished" if may_act else ""
         return _fail(StoreError(f"cannot write {error.filename or 'the output'}: {error.strerror}{doubt}"), REFUSED)
     except KeyboardInterrupt:
-        return 130
+        return INTERRUPTED
 
 
 def _fail(error: RingIpamError, status: int) -> int:

@@ -323,6 +323,25 @@ def test_a_reader_that_has_seen_enough_is_no_error(book: FakeNode) -> None:
     assert (done.returncode, done.stderr) == (0, b"")
 
 
+def test_ctrl_c_while_a_command_is_being_imported_prints_nothing() -> None:
+    program = """
+import signal, sys
+from ringipam.__main__ import main
+
+def interrupt(event, arguments):
+    if event == "import" and arguments[0] == "argparse":
+        signal.raise_signal(signal.SIGINT)
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+sys.addaudithook(interrupt)
+sys.exit(main())
+"""
+
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=60)
+
+    assert (done.returncode, done.stderr) == (130, b"")
+
+
 def test_a_command_imports_nothing_that_only_the_daemon_needs(book: FakeNode) -> None:
     heavy = {"trio", "cryptography", "msgpack", "sortedcontainers", "asyncio", "logging", "ringipam.model.config"}
     heavy |= {"prometheus_client"}
