@@ -8,6 +8,7 @@ set.
 import select
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 
 import trio
 
@@ -30,8 +31,14 @@ class HangupWatch:
         self._epoll.register(sock.fileno(), events | select.EPOLLONESHOT)
 
     def unwatch(self, sock: socket.socket) -> None:
-        """Stop watching a socket. Call this before closing `sock`, which removes it from the epoll set."""
+        """Stop watching a socket. Call this before closing `sock`.
+
+        Closing alone is not enough: a child process that is just starting has a copy of the socket. The hang-up would
+        then end the next connection that gets the same descriptor.
+        """
         del self._gone[sock.fileno()]
+        with suppress(OSError):  # in a forked child, the descriptor is no longer that socket
+            self._epoll.unregister(sock)
 
     async def run(self) -> None:
         """Watch the sockets until cancelled."""
