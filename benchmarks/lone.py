@@ -14,7 +14,7 @@ as long as in a loop. The contenders are the working tree, the latest release, e
   shuffled, so other load on the machine hits all alike.
 * The CPU time is that of all threads of the server during the whole run, divided by the requests. So it includes what
   the server does at rest.
-* The first two minutes do not count. Meanwhile the kernel merges the daemons' memory into huge pages, one by one.
+* The first two minutes do not count. Meanwhile the kernel makes the huge pages that Python asks for.
 * If the disk stalls during the run, a daemon commits in its thread for the next minute (docs/design/node.md).
 * host-local reads a file for each address in use. Its address is released after each ADD, so it is at its fastest.
 * The daemons run on loopback, without routes and without container engines.
