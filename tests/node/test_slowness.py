@@ -11,7 +11,7 @@ from ringipam.node.slowness import REMEMBERED_S, Slowness
 
 
 @pytest.fixture(autouse=True)
-def idle_process(monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock) -> None:
+def idle_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringipam.node.slowness.process_time", lambda: 0.0)
 
 
@@ -31,7 +31,7 @@ async def commit(slowness: Slowness, seconds: float) -> None:
     slowness.end()
 
 
-async def test_the_longest_slow_commit_of_the_last_minute_is_reported() -> None:
+async def test_the_longest_slow_commit_of_the_last_minute_is_reported(autojump_clock: MockClock) -> None:
     seen = []
     async with watched() as (slowness, logged):
         for commit_s in (0.5, 4, 2):
@@ -45,7 +45,7 @@ async def test_the_longest_slow_commit_of_the_last_minute_is_reported() -> None:
     assert [text.partition(":")[0] for text in logged] == ["the disk is slow"]
 
 
-async def test_a_commit_that_never_ends_is_logged() -> None:
+async def test_a_commit_that_never_ends_is_logged(autojump_clock: MockClock) -> None:
     async with watched() as (slowness, logged):
         slowness.begin()
         await trio.sleep(2)
@@ -64,7 +64,9 @@ async def test_a_daemon_that_is_paused_in_a_commit_blames_no_disk(autojump_clock
         assert (slowness.slow_commit_s, slowness.warnings(), logged) == (0, [], [])
 
 
-async def test_a_daemon_that_computes_during_a_commit_blames_no_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_daemon_that_computes_during_a_commit_blames_no_disk(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
     monkeypatch.setattr("ringipam.node.slowness.process_time", trio.current_time)
     async with watched() as (slowness, logged):
         await commit(slowness, 4)
@@ -72,7 +74,7 @@ async def test_a_daemon_that_computes_during_a_commit_blames_no_disk(monkeypatch
         assert (slowness.warnings(), logged) == ([], [])
 
 
-async def test_after_a_stall_of_the_loop_only_the_next_slow_commit_blames_the_disk() -> None:
+async def test_after_a_stall_of_the_loop_only_the_next_slow_commit_blames_the_disk(autojump_clock: MockClock) -> None:
     async with watched() as (slowness, logged):
         slowness.note_blocking(1.5)
         await trio.sleep(1)
