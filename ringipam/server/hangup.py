@@ -37,7 +37,7 @@ class HangupWatch:
         then end the next connection that gets the same descriptor.
         """
         del self._gone[sock.fileno()]
-        with suppress(OSError):  # in a forked child, the descriptor is no longer that socket
+        with suppress(OSError):  # a forked child has /dev/null at this descriptor (forks.py)
             self._epoll.unregister(sock)
 
     async def run(self) -> None:
